@@ -75,7 +75,7 @@ export { FairQueue } from "./sharing/fair-queue.ts";
 export type { Sender } from "./sharing/sender.ts";
 export { SenderShares } from "./sharing/sender-shares.ts";
 export { heldEntries } from "./sharing/held-entries.ts";
-export { Quota, shareRatio, usedRatio } from "./sharing/quota.ts";
+export { shareRatio, Shares, usedRatio } from "./sharing/shares.ts";
 export * from "./sharing/reached-limits.ts";
 export { Semaphore } from "./sharing/semaphore.ts";
 export { largestUser, UsageBySubject } from "./sharing/usage-by-subject.ts";

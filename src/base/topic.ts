@@ -125,7 +125,7 @@ export function allowsOverlap(settings: TopicSettings): boolean {
   return settings[STATE_SETTING] === OVERLAP_SETTINGS[STATE_SETTING];
 }
 
-/** The client identity whose quotas are charged for a topic's pending records and deduplication markers. */
+/** The client identity whose shares are charged for a topic's pending records and deduplication markers. */
 export function ownerOfDelayed(settings: TopicSettings): string {
   return settings[DELAYED_OWNER] ?? "";
 }

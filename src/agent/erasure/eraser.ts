@@ -140,7 +140,7 @@ export type ErasedConsumers = Pick<Consumers, "rewrite" | "settle">;
 export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly clock: Clock;
   /**
-   * Whether each topic administrator has a quota of erased ranges (see `RangeShares`). True if topics can have
+   * Whether each topic administrator has a share of erased ranges (see `RangeShares`). True if topics can have
    * different administrators.
    */
   readonly hasShares: boolean;
@@ -388,7 +388,7 @@ export class Eraser {
 
   /**
    * Checks that there is room for an erasure that adds `more` offset ranges to the erasure table. Rejects with
-   * `RESOURCE_EXHAUSTED` if they would exceed the table's size limit, or the quota of the topic's administrator.
+   * `RESOURCE_EXHAUSTED` if they would exceed the table's size limit, or the share of the topic's administrator.
    */
   #ensureCapacity(topicId: number, more: number, administers?: Administers): Promise<void> {
     const { eraser, forgetter } = this.#deps.replica;
@@ -531,7 +531,7 @@ export class Eraser {
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // Erasing the error messages adds ranges to the erasure table, so check two quotas. One is that of `topic`, because
+    // Erasing the error messages adds ranges to the erasure table, so check two shares. One is that of `topic`, because
     // the operator's erasure in that topic is the cause. The other is that of the consumer state topic, because it
     // stores the error messages, so the new ranges will be counted against it.
     for (const id of [topicId, stateId]) await this.#ensureCapacity(id, search.found.count);

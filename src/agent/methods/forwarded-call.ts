@@ -21,7 +21,7 @@ export interface ForwardedCall {
   readonly request: Buffer;
   /**
    * The identity of the client. Sent if the leader must check the client's permissions, or count a new topic or an
-   * erasure against the client's quota.
+   * erasure against the client's share.
    */
   readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
 }

@@ -7,7 +7,7 @@ import {
   onAbort,
   ProglogError,
   queueLevelOf,
-  Quota,
+  Shares,
   reported,
   shutdownError,
 } from "#base";
@@ -82,7 +82,7 @@ export class LeaderMethods implements ClusterControl {
   readonly #deps: LeaderMethodsDeps;
   readonly #sender: CommandSender;
   readonly #handlers: SomeHandlers = {};
-  readonly #polls = new Quota(peerLongPollsMax);
+  readonly #polls = new Shares(peerLongPollsMax);
   readonly #stopping = new AbortController();
 
   constructor(deps: LeaderMethodsDeps) {
@@ -213,7 +213,7 @@ export class LeaderMethods implements ClusterControl {
     // Only the leader can determine which topics these methods affect. Forward the client's identity, so that the
     // leader can check the client's permissions on those topics.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
-    // Application calls need the client's identity too, because the leader counts them against that client's quota.
+    // Application calls need the client's identity too, because the leader counts them against that client's share.
     const needsCaller =
       findsTopics ||
       applicationCall !== undefined ||
@@ -252,7 +252,7 @@ export class LeaderMethods implements ClusterControl {
 
   /**
    * Forwards a long poll to the leader. Cancelling a poll does not free its slot on the leader, so the poll counts
-   * against the client's quota on this server until the leader responds.
+   * against the client's share on this server until the leader responds.
    */
   async #poll(
     leader: ConfigurationMember,

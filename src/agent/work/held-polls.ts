@@ -5,7 +5,7 @@
  * When the topic gets new records, the follower resends one poll per consumer group to the leader. It also resends one
  * periodically, because a follower cannot see when a record's retry is due or a lease expires.
  */
-import { limitError, onAbort, Quota, reported } from "#base";
+import { limitError, onAbort, Shares, reported } from "#base";
 import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
 import type { Topics } from "#server/service";
 import * as limits from "../limits.ts";
@@ -160,7 +160,7 @@ export class HeldPolls {
   readonly #observer: Observer;
   readonly #byTopic = new Map<string, PollTopic>();
   readonly #byRequest = new Map<string, HeldPoll>();
-  readonly #quota = new Quota(limits.heldPollsMax);
+  readonly #shares = new Shares(limits.heldPollsMax);
   #cancelTick: (() => void) | undefined;
 
   constructor(topics: PollTopics, clock: Clock, observer: Observer) {
@@ -174,7 +174,7 @@ export class HeldPolls {
    * trigger a resend. Throws `RESOURCE_EXHAUSTED` if too many polls are registered.
    */
   enter(request: WorkRequest, subject: string): HeldPoll {
-    if (!this.#quota.admits(subject, 1)) {
+    if (!this.#shares.admits(subject, 1)) {
       const message = `this client has too many workers waiting for records; the server allows ${limits.heldPollsMax} across all clients: use fewer workers with a higher concurrency`;
       const full = limitError("consumer_polls", message, { notAppended: true });
       throw reported(this.#observer, full, subject);
@@ -186,10 +186,10 @@ export class HeldPolls {
     topic.groups.set(request.group, group);
     const key = keyOf(request, subject);
     const poll = new HeldPoll(group, () => {
-      this.#quota.add(subject, -1);
+      this.#shares.add(subject, -1);
       if (this.#byRequest.get(key) === poll) this.#byRequest.delete(key);
     });
-    this.#quota.add(subject, 1);
+    this.#shares.add(subject, 1);
     if (request.requestId !== "") this.#byRequest.set(key, poll);
     this.#cancelTick ??= this.#clock.after(limits.pollRepeatMs, () => this.#tick());
     return poll;

@@ -33,7 +33,7 @@ export type TransactionRejection =
   | "too-many-partitions"
   | "too-many-offsets"
   /**
-   * The client has reached its quota of transactional ids or open transactions, and should retry later (Kafka error 51,
+   * The client has used up its share of transactional ids or open transactions, and should retry later (Kafka error 51,
    * or 7 in a Produce response).
    */
   | "no-room"

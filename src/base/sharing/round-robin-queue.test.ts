@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Quota } from "./quota.ts";
+import { Shares } from "./shares.ts";
 import { RoundRobinQueue } from "./round-robin-queue.ts";
 
 /** The subject of an item is its first letter. */
@@ -40,14 +40,14 @@ test("work without competition is not held against a subject", () => {
   assert.equal(drain(queue), "a2 b1 a3 b2");
 });
 
-test("a subject leaves room for the next one, in a quota and in a queue", () => {
-  const quota = new Quota(1_000);
+test("a subject leaves room for the next one, in `Shares` and in a queue", () => {
+  const shares = new Shares(1_000);
   const queue = new RoundRobinQueue<number>();
   const filled = ["ann", "bob", ""].map((subject) => {
-    while (quota.admits(subject, 1)) quota.add(subject, 1);
+    while (shares.admits(subject, 1)) shares.add(subject, 1);
     while (queue.hasCapacityFor(subject, 1_000)) queue.push(subject, 0);
-    assert.equal(queue.lengthOf(subject), quota.of(subject));
-    return quota.of(subject);
+    assert.equal(queue.lengthOf(subject), shares.of(subject));
+    return shares.of(subject);
   });
   assert.deepEqual(filled, [750, 187, 63]);
 });

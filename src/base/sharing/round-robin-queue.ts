@@ -1,5 +1,5 @@
 import { Deque } from "../deque.ts";
-import { usedRatio } from "./quota.ts";
+import { usedRatio } from "./shares.ts";
 
 interface Line<T> {
   subject: string;

@@ -5,7 +5,7 @@ import { RoundRobinQueue } from "./round-robin-queue.ts";
 export interface SemaphoreOptions {
   /**
    * The maximum number of slots that one authenticated client may hold, so that its slow tasks cannot block all other
-   * clients. The default is 3/4 of the slots, as in `Quota`, rounded up.
+   * clients. The default is 3/4 of the slots, as in `Shares`, rounded up.
    *
    * Rounding up lets one client take every slot if there are at most 3. Keeping one of so few slots free would reduce
    * that client's concurrency by a third or more.

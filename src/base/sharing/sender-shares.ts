@@ -10,7 +10,7 @@ interface Usage {
 const UNUSED: Readonly<Usage> = { amount: 0, children: undefined };
 
 /**
- * Like `Quota`, but applies the rule of `shareRatio` at three levels: a principal leaves part of the resource to other
+ * Like `Shares`, but applies the rule of `shareRatio` at three levels: a principal leaves part of the resource to other
  * principals, a client id leaves part of its principal's share to other ids, and a connection leaves part of its id's
  * share to other connections. A greedy client is therefore stopped first, even if all clients are anonymous.
  */

@@ -212,7 +212,7 @@ export const transientProducersRatioMin: number = 1 / 20;
 export const transientReuseRatio: number = 1 / 8;
 /**
  * The fraction of `producerPartitionBytesMax` that transient producers may use in the `ProducerPartitions` table. The
- * limits below call this the transient quota.
+ * limits below call this the transient share.
  */
 export const transientRowsRatioMax: number = 1 / 2;
 /**
@@ -226,14 +226,14 @@ export const transientRowsRatioMax: number = 1 / 2;
  */
 export const onceFullRowsRatioMin: number = 1 / 4;
 /**
- * Keeps one client from taking the whole quota for transient producers in `ProducerPartitions`. An authenticated client
+ * Keeps one client from taking the whole share for transient producers in `ProducerPartitions`. An authenticated client
  * may use at most this many times the space that remains free. The same limit applies to each producer.
  */
 export const transientShareOfFree = 7;
 /**
- * If a transient producer's row in `ProducerPartitions` is unused for this long, it stops counting toward the quota
+ * If a transient producer's row in `ProducerPartitions` is unused for this long, it stops counting toward the share
  * (`transientRowsRatioMax`). This matters while the log is below `PRODUCER_EXPIRY_LEVEL`, because rows then remain
- * until they are evicted. The rows of deleted topics could otherwise fill the quota forever, and `produce()` calls
+ * until they are evicted. The rows of deleted topics could otherwise fill the share forever, and `produce()` calls
  * would no longer be idempotent.
  */
 export const transientRowCountedMs: number = 24 * 3_600_000;
@@ -245,12 +245,12 @@ export const transientRowCountedMs: number = 24 * 3_600_000;
 export const transientIdleMs = 180_000;
 export const transientExpiryIntervalMs = 10_000;
 /**
- * Once transient producers use this fraction of their quota in `ProducerPartitions`, the leader expires idle ones
+ * Once transient producers use this fraction of their share of `ProducerPartitions`, the leader expires idle ones
  * without waiting for the background loop.
  */
 export const transientCrowdedRatio: number = 1 / 2;
 /**
- * The fraction of the transient producers' quota in `ProducerPartitions` at which the quota counts as full. At this
+ * The fraction of the transient producers' share of `ProducerPartitions` at which the share counts as full. At this
  * usage, even a lone client reaches the `transientShareOfFree` limit and cannot add rows. To free space, the leader
  * then expires idle producers without the usual grace period for pending retries.
  */

@@ -107,7 +107,7 @@ const BATCH_ERRORS: Partial<Record<ErrorCode, number>> = {
 /** The Kafka error code for a batch of a Produce request whose append failed. */
 export function batchErrorOf(error: ProglogError): number {
   const rejection = transactionRejectionOf(error);
-  // The client has reached its transaction quota and should retry later. Report a timeout, because not all clients
+  // The client has used up its share of transactions and should retry later. Report a timeout, because not all clients
   // retry a Produce request after the usual code, `concurrentTransactions`.
   if (rejection === "no-room") return KAFKA_ERROR.requestTimedOut;
   return (

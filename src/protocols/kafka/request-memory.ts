@@ -17,7 +17,7 @@
  *
  * Fetch sessions and prefetched batches (`fetch/`) are outside these pools, and may use only spare memory.
  */
-import { ProglogError, Quota, usedRatio } from "#base";
+import { ProglogError, Shares, usedRatio } from "#base";
 import { memoryPlan } from "#memory";
 import { processMeter, readQueueOf } from "#server/service";
 import type { Account, Meter, PartitionReader } from "#server/service";
@@ -58,7 +58,7 @@ export class KafkaMemory {
   aheadBytes = 0;
   readonly aheadBytesMax: number;
   /** The bytes of all fetch sessions, by subject. */
-  readonly sessions: Quota;
+  readonly sessions: Shares;
   /** The sessions that were unused for `kafkaSessionIdleMs`, oldest first. */
   readonly idleSessions: Set<IdleSession> = new Set();
   readonly #watchers = new Set<() => void>();
@@ -73,7 +73,7 @@ export class KafkaMemory {
     this.work = pool(limits.kafkaWorkFraction);
     this.responses = pool(limits.kafkaResponsesFraction);
     this.reads = pool(limits.kafkaReadsFraction);
-    this.sessions = new Quota(
+    this.sessions = new Shares(
       limits.kafkaSessionsFraction * meter.bytesMax,
       baseLimits.clientShareOfFree,
     );

@@ -89,7 +89,7 @@ export interface GlobalRow extends Settings {
 
 export type Row = SchemaRow | StubRow | SubjectRow | GlobalRow;
 
-/** `owner` is the client whose quota the row counts against. */
+/** `owner` is the client whose share the row counts against. */
 export type OwnedRow = Row & { readonly owner: string };
 
 const KINDS: readonly unknown[] = ["schema", "stub", "subject", "global"];

@@ -184,7 +184,7 @@ export class RegistryStore {
         const message = `Schema is too large: it is ${bytes} bytes as JSON, but at most ${baseLimits.recordBytesMax} are allowed`;
         throw registryError("tooLarge", message);
       }
-      // Only new rows and added schemas are checked against the quota. Setting changes and soft deletions must succeed
+      // Only new rows and added schemas are checked against the share. Setting changes and soft deletions must succeed
       // even when the registry is full, because they are needed to free up space.
       if (previous === undefined || addsSchema(row, table)) {
         grownBytes += bytes - (previous?.bytes ?? 0);

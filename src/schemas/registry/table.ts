@@ -1,4 +1,4 @@
-import { assert, Quota } from "#base";
+import { assert, Shares } from "#base";
 import type { Schema } from "#schemas/formats";
 import { noSubject, registryError } from "./errors.ts";
 import * as limits from "./limits.ts";
@@ -53,7 +53,7 @@ export class RegistryTable {
   readonly rows: Map<string, SizedRow> = new Map();
   readonly subjects: Map<string, SubjectRow> = new Map();
   readonly ids: Map<number, SchemaRow | StubRow> = new Map();
-  readonly bytes: Quota = new Quota(limits.rowsBytesMax);
+  readonly bytes: Shares = new Shares(limits.rowsBytesMax);
   /** Schema ids by hash and by GUID. Only imports can give one schema several ids. */
   readonly idsByName: Index<string, number> = new Index();
   /** The subjects that use each schema id, including in soft-deleted versions. */

@@ -54,7 +54,7 @@ export interface ConsumerKey {
 }
 
 export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes" | "settled"> {
-  /** The subject whose quota the group counts against. */
+  /** The subject whose share the group counts against. */
   readonly owner: string;
   readonly sizeBytes: number;
   /** The largest `ageMs` of its lanes; 0 without any. */

@@ -32,7 +32,7 @@ test("a burst of steps is spread over turns in its order, and another client doe
     done.filter((id) => id >= 0),
     [...burst, burst.length],
   );
-  assert.ok(steps.tryTake(), "the quota is free again");
+  assert.ok(steps.tryTake(), "the budget is free again");
 });
 
 test("slow steps end a turn early, but each turn runs one", async (t) => {

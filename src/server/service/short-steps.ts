@@ -39,7 +39,7 @@ export class ShortSteps {
     return this.#takenInTurn++ < limits.shortStepsPerTurn;
   }
 
-  /** Spends the rest of this turn's quota on deferred steps. */
+  /** Spends the rest of this turn's budget on deferred steps. */
   readonly #endTurn = (): void => {
     while (this.#waiting.length > 0 && this.#take()) this.#waiting.shift()?.();
     this.#takenInTurn = 0;

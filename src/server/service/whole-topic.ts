@@ -120,7 +120,7 @@ export function partitionerOf(
  * Creates a topic if it does not exist. This sends an append with `create` set and an impossible expected offset, so
  * the leader creates the topic but writes no record.
  *
- * An append is used because it identifies the client, so the leader can count the topic against that client's quota. An
+ * An append is used because it identifies the client, so the leader can count the topic against that client's share. An
  * append may also use the spare capacity that is reserved above the cluster's topic limit (see `mayUseReserve`).
  */
 export async function createByAppend(

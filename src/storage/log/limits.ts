@@ -608,7 +608,7 @@ export const subjectAheadFraction: number = 5 / 12;
 export const readerAheadFraction: number = 1 / 3;
 /**
  * A reader that has been idle this long may have finished, so its prefetched entries stop counting against the client's
- * prefetch quota (`subjectAheadFraction`).
+ * prefetch share (`subjectAheadFraction`).
  */
 export const aheadClaimMs = 500;
 /** After a reader has been idle this long, its prefetched entries can be freed like entries that were already read. */

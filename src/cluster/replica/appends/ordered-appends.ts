@@ -10,7 +10,7 @@ import {
   StreamingBatchCheck,
   problemOf,
   ProglogError,
-  Quota,
+  Shares,
   reported,
   unsupportedCompression,
   withFields,
@@ -223,7 +223,7 @@ function tooMuchWaits(): ProglogError {
  * connections, so each client is also limited to a share.
  */
 export class InflationBacklog {
-  readonly #bytes = new Quota(limits.inflationBacklogBytesMax);
+  readonly #bytes = new Shares(limits.inflationBacklogBytesMax);
   readonly #bytesOf = new Map<unknown, number>();
 
   /**

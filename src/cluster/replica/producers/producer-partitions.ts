@@ -15,7 +15,7 @@ import type { ProducerBatch } from "./codec.ts";
 import { RecentBatches } from "./recent-batches.ts";
 import type { CapacityRequest } from "./recent-batches.ts";
 import { SharedMap } from "./shared-map.ts";
-import { TransientQuota } from "./transient-quota.ts";
+import { TransientShares } from "./transient-shares.ts";
 
 /**
  * The size of a row's header: producer id u64 · topic id u64 · partition u32 · epoch u16 · batch count u16. The batches
@@ -31,16 +31,16 @@ const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 interface Row extends ArenaChunk {
   readonly key: string;
   readonly owner: string;
-  /** Whether the row was written so recently that it still counts against its owner's quota in `RecentBatches`. */
+  /** Whether the row was written so recently that it still counts against its owner's share in `RecentBatches`. */
   isRecent: boolean;
   readonly isTransient: boolean;
-  /** The bytes that `TransientQuota` counts for this row. */
+  /** The bytes that `TransientShares` counts for this row. */
   transientBytes: number;
   older: Row | undefined;
   newer: Row | undefined;
 }
 
-/** A producer, and the subject whose quota is charged for the producer's rows. */
+/** A producer, and the subject whose share is charged for the producer's rows. */
 type OwnedProducer = ProducerIdentity & { readonly owner: string };
 
 /** How full a part of the table is, and which subjects use it. */
@@ -71,8 +71,8 @@ export class ProducerPartitions {
   /** The oldest row whose `isRecent` flag is set. The flag is also set on every newer row. */
   #oldestRecent: Row | undefined;
   #transientCount = 0;
-  /** The space quota of transient producers. Rows older than `#oldestCounted` no longer count against it. */
-  readonly #transient: TransientQuota;
+  /** The transient producers' share of the space. Rows older than `#oldestCounted` no longer count against it. */
+  readonly #transient: TransientShares;
   #oldestCounted: Row | undefined;
   #arena = new Arena();
   #recent: RecentBatches;
@@ -103,7 +103,7 @@ export class ProducerPartitions {
     );
     this.#capacityBytes = capacityBytes;
     this.#recent = new RecentBatches(capacityBytes);
-    this.#transient = new TransientQuota(limits.transientRowsRatioMax * capacityBytes);
+    this.#transient = new TransientShares(limits.transientRowsRatioMax * capacityBytes);
   }
 
   get isEmpty(): boolean {
@@ -189,7 +189,7 @@ export class ProducerPartitions {
 
   /**
    * Prepares for the leader's next group of appends, whose append time is `nowMs`. Rows that have not been written
-   * recently stop counting against the quotas.
+   * recently stop counting against the shares.
    */
   beginRound(nowMs: number): void {
     for (let row = this.#oldestRecent; row !== undefined; row = row.newer) {
@@ -205,7 +205,7 @@ export class ProducerPartitions {
   }
 
   /**
-   * Whether a transient producer's quota allows one more batch in this partition. Without the quota, transient
+   * Whether a transient producer's share allows one more batch in this partition. Without the share, transient
    * producers could fill the table and evict the rows of producers that append rarely.
    */
   admitsTransient(producer: OwnedProducer, partition: PartitionId): boolean {

@@ -147,8 +147,8 @@ export class ProducerTable implements SideState {
   #evictionBound = 0;
   #mayHaveOrphans = false;
   /**
-   * Returns the subject that owns a transactional producer. Set by `register`. The result affects only quotas, which
-   * are not part of the replicated state.
+   * Returns the subject that owns a transactional producer. Set by `register`. The result affects only fair shares,
+   * which are not part of the replicated state.
    */
   transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
 
@@ -174,8 +174,8 @@ export class ProducerTable implements SideState {
    * Connects the table to its replica, when the replica starts. The constructor cannot do this: the table is needed
    * earlier, to replay the log, and offline commands have no replica at all.
    *
-   * Until this is called, evictions are not reported, and transactional batches are not charged to any client's quota.
-   * Reports and quotas do not affect the encoded table.
+   * Until this is called, evictions are not reported, and transactional batches are not charged to any client's share.
+   * Reports and fair shares do not affect the encoded table.
    */
   register({ log, observer, isLeading }: ProducerTableUser): void {
     this.transactionOwnerOf = (id) => log.topics.transactions.ofProducer(id)?.owner;
@@ -249,7 +249,7 @@ export class ProducerTable implements SideState {
 
   /**
    * Reserves table space for a batch that `decide` has accepted. Returns `RESOURCE_EXHAUSTED` if the producer's owner
-   * has used up its share (`RecentBatches`, `TransientQuota`).
+   * has used up its share (`RecentBatches`, `TransientShares`).
    */
   reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
     // Batches in `default` need no reservation, because they are stored in the producer's own row.

@@ -79,7 +79,7 @@ function sizeOf({ transactionalId, owner }: TransactionRow): number {
  * fraction of the capacity that other clients leave free. Batches that the leader has accepted but not yet appended
  * count too.
  */
-export class OpenTransactionQuota {
+export class OpenTransactionShares {
   readonly #bytesMax: number;
   readonly #reserved = new UsageBySubject();
   readonly #reservedPartitions = new Map<TransactionRow, number>();

@@ -44,7 +44,7 @@ import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
 import { capacityError, rejection } from "./errors.ts";
 import { EvictionOrder } from "./eviction-order.ts";
-import { OpenTransactionQuota, evictionFor } from "./capacity.ts";
+import { OpenTransactionShares, evictionFor } from "./capacity.ts";
 import type { TransactionCapacity } from "./capacity.ts";
 
 export type TransactionRequest =
@@ -112,7 +112,7 @@ export class TransactionRules {
   readonly #log: { readonly topics: TopicTable };
   readonly #onDropped: TransactionRulesDeps["onDropped"];
   readonly #capacity: TransactionCapacity;
-  readonly #quota: OpenTransactionQuota;
+  readonly #shares: OpenTransactionShares;
   readonly #order = new ConnectionOrder();
   readonly #connected: ConnectedIds;
   readonly #evictionOrder = new EvictionOrder((id) => this.#connected.has(id));
@@ -123,7 +123,7 @@ export class TransactionRules {
     this.#onDropped = onDropped;
     this.#capacity = capacity;
     this.#connected = new ConnectedIds(capacity.transactionalIdsMax);
-    this.#quota = new OpenTransactionQuota(capacity);
+    this.#shares = new OpenTransactionShares(capacity);
   }
 
   get #table(): TransactionTable {
@@ -175,21 +175,21 @@ export class TransactionRules {
   }
 
   /**
-   * Reserves quota if the batch adds a partition to its transaction. Call this for each batch that will be appended,
+   * Reserves space if the batch adds a partition to its transaction. Call this for each batch that will be appended,
    * except those with `TransactionalBatch.isAhead`, whose partition is already reserved.
    */
   acceptBatch(producerId: number, partition: TargetPartition): void {
     const row = this.#table.ofProducer(producerId);
     assert(row !== undefined, "the producer of an accepted batch has a row");
     if (row.open?.partitions.get(partition) !== undefined) return;
-    const opens = row.open === undefined && this.#quota.partitionsOf(row) === 0;
-    this.#quota.reservePartition(row, OPEN_BYTES.partition + (opens ? OPEN_BYTES.transaction : 0));
+    const opens = row.open === undefined && this.#shares.partitionsOf(row) === 0;
+    this.#shares.reservePartition(row, OPEN_BYTES.partition + (opens ? OPEN_BYTES.transaction : 0));
     if (opens) this.#opening.push(row);
   }
 
-  /** Clears the quota reserved by `acceptBatch`. Call this when the accepted batches are appended or discarded. */
+  /** Releases the space reserved by `acceptBatch`. Call this when the accepted batches are appended or discarded. */
   releaseAll(): void {
-    this.#quota.releaseAll();
+    this.#shares.releaseAll();
   }
 
   /** The error for a non-transactional batch that uses a transactional producer's id; otherwise undefined. */
@@ -395,7 +395,7 @@ export class TransactionRules {
   }
 
   #checkPartitions(row: TransactionRow, added: number): void {
-    if (this.#quota.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
+    if (this.#shares.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
       const message = `the transaction for ${nameOf(row)} can include at most ${baseLimits.transactionPartitionsMax} partitions; commit it sooner`;
       throw rejection("too-many-partitions", message);
     }
@@ -404,7 +404,7 @@ export class TransactionRules {
 
   #checkCapacity({ owner, open }: TransactionRow, bytes: number): void {
     const needed = bytes + (open === undefined ? OPEN_BYTES.transaction : 0);
-    if (this.#quota.fits(this.#table, owner, needed)) return;
+    if (this.#shares.fits(this.#table, owner, needed)) return;
     const message =
       "this client's open transactions have used up their quota of partitions and offsets; retry when some have ended";
     throw capacityError("open_transactions", message);

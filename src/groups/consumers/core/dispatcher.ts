@@ -1,4 +1,4 @@
-import { assert, limitError, type ProglogError, Quota } from "#base";
+import { assert, limitError, type ProglogError, Shares } from "#base";
 import type { ConsumerOrder } from "#base";
 import { setCancelled } from "./cancel.ts";
 import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
@@ -67,8 +67,8 @@ export interface StateEntry extends StateRecord {
  */
 export class Dispatcher {
   readonly context: Context;
-  readonly groupQuota: Quota = new Quota(limits.consumerGroupsMax);
-  readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
+  readonly groupShares: Shares = new Shares(limits.consumerGroupsMax);
+  readonly partitionShares: Shares = new Shares(limits.consumerPartitionsMax);
   /** Keyed by group name, then by topic. */
   readonly #groups = new Map<string, Map<string, Group>>();
   /** The groups that read each topic. */
@@ -183,9 +183,9 @@ export class Dispatcher {
   /** `cursors` has an offset for each partition. Throws `RESOURCE_EXHAUSTED`. */
   create(value: Omit<GroupValue, "id">, cursors: readonly number[]): Group {
     assert(this.get(value.name, value.topic) === undefined, "a group is created once");
-    if (!this.groupQuota.admits(value.owner, 1)) throw quotaExceeded(value, "groups");
-    if (!this.partitionQuota.admits(value.owner, cursors.length)) {
-      throw quotaExceeded(value, "partitions");
+    if (!this.groupShares.admits(value.owner, 1)) throw shareExceeded(value, "groups");
+    if (!this.partitionShares.admits(value.owner, cursors.length)) {
+      throw shareExceeded(value, "partitions");
     }
     const group = this.#add({ ...value, id: this.#lastId + 1 });
     this.#addSources(group, cursors);
@@ -197,7 +197,7 @@ export class Dispatcher {
   grow(group: Group, partitionCount: number): void {
     const more = partitionCount - group.partitions.length;
     if (more <= 0) return;
-    if (!this.partitionQuota.admits(group.owner, more)) throw quotaExceeded(group, "partitions");
+    if (!this.partitionShares.admits(group.owner, more)) throw shareExceeded(group, "partitions");
     this.#addSources(group, new Array<number>(more).fill(0));
     this.context.changes.group(group);
     group.wake();
@@ -218,8 +218,8 @@ export class Dispatcher {
     group.isDeleted = true;
     setChoice(group, undefined);
     endDrain(group);
-    this.groupQuota.add(group.owner, -1);
-    this.partitionQuota.add(group.owner, -group.partitions.length);
+    this.groupShares.add(group.owner, -1);
+    this.partitionShares.add(group.owner, -group.partitions.length);
     context.timers.delete(group);
     context.awake.delete(group);
     context.changes.deleted.push(group.id);
@@ -388,7 +388,7 @@ export class Dispatcher {
     const byTopic = this.#groups.get(group.name) ?? new Map<string, Group>();
     this.#groups.set(group.name, byTopic.set(group.topic, group));
     this.#readers.set(group.topic, (this.#readers.get(group.topic) ?? new Set<Group>()).add(group));
-    this.groupQuota.add(group.owner, 1);
+    this.groupShares.add(group.owner, 1);
     setChoice(group, value.choice);
     this.#lastId = Math.max(this.#lastId, group.id);
     return group;
@@ -397,7 +397,7 @@ export class Dispatcher {
   #addSources(group: Group, cursors: readonly number[]): void {
     const { partitions } = group;
     for (const cursor of cursors) partitions.push(new Source(group, partitions.length, cursor));
-    this.partitionQuota.add(group.owner, cursors.length);
+    this.partitionShares.add(group.owner, cursors.length);
   }
 
   #clear(source: Source, cursor: number, cancelled?: Ranges): void {
@@ -478,7 +478,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
 }
 
-function quotaExceeded(
+function shareExceeded(
   { name }: Pick<GroupValue, "name">,
   what: "groups" | "partitions",
 ): ProglogError {

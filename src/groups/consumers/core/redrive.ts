@@ -138,7 +138,7 @@ export function setChoice(group: Group, choice: Choice | undefined): void {
 
 /**
  * Throws if `choice` has too many offset ranges. A change that merges all redriven and discarded ranges into one is
- * exempt from the owner's quota, because that is how a user gets back under the quota.
+ * exempt from the owner's share, because that is how a user gets back under the share.
  */
 function checkCapacity(group: Group, choice: Choice): void {
   const { context, owner, name } = group;

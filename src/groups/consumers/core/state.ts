@@ -1,5 +1,5 @@
 /** The state of all groups in memory. It includes the changes whose entry is not committed yet. */
-import { Deadlines, firstIndexWhere, Quota } from "#base";
+import { Deadlines, firstIndexWhere, Shares } from "#base";
 import type { ConsumerOrder, Deque, GroupRange } from "#base";
 import { groupBytesMax, laneBytesMax, RANGE_BYTES_MAX, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
@@ -396,10 +396,10 @@ export class Context {
   readonly timers: Deadlines<Lane | Group> = new Deadlines();
   /** The groups that may have records to lease or dead letters to write, in the order in which they were woken. */
   readonly awake: Set<Group> = new Set();
-  readonly lanes: Quota = new Quota(limits.lanesMax);
-  readonly letterRanges: Quota = new Quota(limits.allLetterRangesMax);
-  readonly cancelledRanges: Quota = new Quota(limits.allCancelledRangesMax);
-  readonly progressChars: Quota = new Quota(limits.allProgressCharsMax);
+  readonly lanes: Shares = new Shares(limits.lanesMax);
+  readonly letterRanges: Shares = new Shares(limits.allLetterRangesMax);
+  readonly cancelledRanges: Shares = new Shares(limits.allCancelledRangesMax);
+  readonly progressChars: Shares = new Shares(limits.allProgressCharsMax);
   /**
    * `holders` has the worker processes that hold leases. `draining` has the processes that get no new leases for now,
    * each with the group that is waiting for it to become idle (see `Group.drain`). The keys come from `processOf`.

@@ -10,7 +10,7 @@ export interface GroupValue {
   readonly name: string;
   readonly topic: string;
   readonly topicId: number;
-  /** The authenticated client whose quota the group counts against. */
+  /** The authenticated client whose share the group counts against. */
   readonly owner: string;
   readonly order: ConsumerOrder;
   /** A random number that is hashed into each lease token. A reset changes it, which invalidates all earlier tokens. */

@@ -1,4 +1,4 @@
-import { allowsControls, CONSUMERS_TOPIC, deadTopicOf, isDerivedName, Quota } from "#base";
+import { allowsControls, CONSUMERS_TOPIC, deadTopicOf, isDerivedName, Shares } from "#base";
 import type { Dispatcher, Group, Lane } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import { topicNameCharsMax } from "../../../base/limits.ts";
@@ -48,7 +48,7 @@ export class ActiveGroups {
   readonly onChange: () => void;
   readonly #active = new Map<Group, ActiveGroup>();
   /** Limits the total size of the `ActiveGroup.workers` maps. Each worker counts against its group's owner. */
-  readonly #listed = new Quota(limits.workersListedMax);
+  readonly #listed = new Shares(limits.workersListedMax);
   readonly #gone = new WeakMap<Group, GoneHeads>();
 
   constructor(core: Dispatcher, deps: Dependencies, onChange: () => void) {

@@ -213,17 +213,17 @@ test("a topic without its group takes the group's slot in the share of its owner
     // As on the next leader.
     const core = new Dispatcher();
     const deadTopics = new DeadTopics(core, { topics: rig.topics } as unknown as Dependencies);
-    assert.deepEqual([core.groupQuota.largest, core.groupQuota.total], ["reader", 1]);
+    assert.deepEqual([core.groupShares.largest, core.groupShares.total], ["reader", 1]);
     const create = (name: string) => {
       const value = { name, topic: "orders", topicId: 1, owner: "reader", epoch: 1 };
       return deadTopics.creating(value, () => core.create({ ...value, order: "key" }, [0]));
     };
-    core.groupQuota.add("reader", 7_499);
-    assert.throws(() => create("other"), /quota for groups.*dead-letter topics/);
+    core.groupShares.add("reader", 7_499);
+    assert.throws(() => create("other"), /shares for groups.*dead-letter topics/);
     const group = create(KEY.group);
     core.delete(group);
     deadTopics.follow(group);
-    assert.throws(() => create("other"), /quota for groups/);
+    assert.throws(() => create("other"), /shares for groups/);
     await rig.deleteTopic(DEAD_TOPIC);
     deadTopics.sweep();
     create("other");

@@ -36,7 +36,7 @@ type Owned = Pick<Group, "name" | "topic" | "owner">;
 interface Created {
   readonly group: Named;
   /**
-   * After its group is deleted, the topic counts as one group in its owner's quota. This field names that owner, and is
+   * After its group is deleted, the topic counts as one group in its owner's share. This field names that owner, and is
    * undefined while the group exists.
    */
   countsFor: string | undefined;
@@ -168,7 +168,7 @@ export class DeadTopics {
 
   /**
    * Calls `create` to create a group. A dead-letter topic left by a deleted group of the same name counts as one group
-   * in the quota. That charge is removed first, so that the new group can take its place.
+   * in the share. That charge is removed first, so that the new group can take its place.
    */
   creating<T>(group: Named, create: () => T): T {
     const created = this.#created.get(deadTopicOf(group));
@@ -186,8 +186,8 @@ export class DeadTopics {
   }
 
   /**
-   * Updates a dead-letter topic's quota usage and expiry. If its group was deleted, the topic counts as one group in
-   * its owner's quota, and may expire. If the group exists, the topic uses no group quota and any expiry is cancelled.
+   * Updates a dead-letter topic's share usage and expiry. If its group was deleted, the topic counts as one group in
+   * its owner's share, and may expire. If the group exists, the topic uses no group share and any expiry is cancelled.
    */
   follow(group: Named): void {
     const name = deadTopicOf(group);
@@ -283,10 +283,10 @@ export class DeadTopics {
   }
 
   #count(created: Created, subject: string | undefined): void {
-    const { groupQuota } = this.#core;
+    const { groupShares } = this.#core;
     if (created.countsFor === subject) return;
-    if (created.countsFor !== undefined) groupQuota.add(created.countsFor, -1);
-    if (subject !== undefined) groupQuota.add(subject, 1);
+    if (created.countsFor !== undefined) groupShares.add(created.countsFor, -1);
+    if (subject !== undefined) groupShares.add(subject, 1);
     created.countsFor = subject;
   }
 

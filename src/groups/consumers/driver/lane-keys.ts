@@ -2,7 +2,7 @@
  * Looks up record keys for display in a group's description. A lane (a group's unfinished records of one key) stores
  * only the key's hash, so the key itself must be read from the lane's first record.
  */
-import { Deferred, Quota } from "#base";
+import { Deferred, Shares } from "#base";
 import type { Found } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { LanePosition, PartitionReader } from "#server/service";
@@ -14,7 +14,7 @@ import type { RecordCache } from "./record-cache.ts";
 export class LaneKeys {
   readonly #deps: Dependencies;
   readonly #cache: RecordCache;
-  readonly #openReads = new Quota(limits.laneKeyOpenReadsMax);
+  readonly #openReads = new Shares(limits.laneKeyOpenReadsMax);
 
   constructor(deps: Dependencies, cache: RecordCache) {
     this.#deps = deps;

@@ -78,7 +78,7 @@ export class Leadership {
     this.#options = options;
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new StateRewriter(core, log, deps);
-    this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
+    this.#reporter = new Reporter(deps.observer, core, this.groups.polls.shares);
     const progress = jobProgressOf(this.groups, (...job) => this.jobs.ends.hasEnded(...job));
     this.delays = new Delays(deps, core, () => this.#requestRound(), progress);
     this.jobs = new Jobs(this);

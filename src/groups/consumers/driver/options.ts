@@ -20,7 +20,7 @@ export type OwnTopicChange =
       readonly name: string;
       readonly settings: TopicSettings;
       readonly topicId?: number;
-      /** The subject whose quota a new topic counts against. */
+      /** The subject whose share a new topic counts against. */
       readonly creator?: string;
       readonly partitions?: number;
       /**

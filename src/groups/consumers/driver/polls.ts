@@ -1,5 +1,5 @@
 import type { Observer } from "#base";
-import { Deadlines, limitError, ProglogError, Quota, reported } from "#base";
+import { Deadlines, limitError, ProglogError, Shares, reported } from "#base";
 import { requestKey } from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
 import type { Call } from "./call.ts";
@@ -9,7 +9,7 @@ interface Waiting {
   readonly group: Group;
   /**
    * The listener that fails the poll if the client cancels it. Set only if the poll has to wait for records. The poll
-   * counts against the client's quota of waiting polls only once this listener is set.
+   * counts against the client's share of waiting polls only once this listener is set.
    */
   onAbort: (() => void) | undefined;
 }
@@ -26,7 +26,7 @@ const NONE: ReadonlySet<Call> = new Set();
 
 /** Tracks the worker calls that are waiting to lease records (polls). */
 export class Polls {
-  readonly quota: Quota = new Quota(limits.pollsMax);
+  readonly shares: Shares = new Shares(limits.pollsMax);
   readonly #waiting = new Map<Call, Waiting>();
   readonly #byGroup = new Map<Group, GroupPolls>();
   readonly #deadlines = new Deadlines<Call>();
@@ -76,11 +76,11 @@ export class Polls {
     this.#deadlines.set(call, untilMs);
     if (waiting.onAbort !== undefined) return;
     const { subject, signal } = call.caller;
-    if (!this.quota.admits(subject, 1)) {
+    if (!this.shares.admits(subject, 1)) {
       this.fail(call, reported(observer, tooManyPolls(), subject));
       return;
     }
-    this.quota.add(subject, 1);
+    this.shares.add(subject, 1);
     waiting.onAbort = () => this.fail(call, ProglogError.from(signal?.reason, "CANCELLED"));
     if (signal?.aborted === true) waiting.onAbort();
     else signal?.addEventListener("abort", waiting.onAbort);
@@ -107,7 +107,7 @@ export class Polls {
     if (polls?.calls.size === 0) this.#byGroup.delete(waiting.group);
     this.#deadlines.delete(call);
     if (waiting.onAbort === undefined) return;
-    this.quota.add(call.caller.subject, -1);
+    this.shares.add(call.caller.subject, -1);
     call.caller.signal?.removeEventListener("abort", waiting.onAbort);
   }
 

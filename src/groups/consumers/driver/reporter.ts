@@ -1,5 +1,5 @@
 import { deadTopicOf, labelsBy, TableUsage } from "#base";
-import type { Observer, Quota } from "#base";
+import type { Observer, Shares } from "#base";
 import type { Dispatcher, Group, Outcome, Report } from "#groups/consumers/core";
 
 const OUTCOMES: readonly Outcome[] = ["done", "failed", "released", "expired", "dead", "skipped"];
@@ -8,13 +8,13 @@ const byOutcome = labelsBy("outcome");
 /** Emits the metrics and log events of consumer groups. Per-group gauges are derived from `summaryOf` instead. */
 export class Reporter {
   readonly #observer: Observer;
-  readonly #tables: readonly (readonly [TableUsage, Quota])[];
+  readonly #tables: readonly (readonly [TableUsage, Shares])[];
 
-  constructor(observer: Observer, core: Dispatcher, polls: Quota) {
+  constructor(observer: Observer, core: Dispatcher, polls: Shares) {
     this.#observer = observer;
     this.#tables = [
-      [new TableUsage(observer, "consumer_groups"), core.groupQuota],
-      [new TableUsage(observer, "consumer_partitions"), core.partitionQuota],
+      [new TableUsage(observer, "consumer_groups"), core.groupShares],
+      [new TableUsage(observer, "consumer_partitions"), core.partitionShares],
       [new TableUsage(observer, "consumer_lanes"), core.context.lanes],
       [new TableUsage(observer, "consumer_polls"), polls],
     ];
@@ -47,13 +47,13 @@ export class Reporter {
   }
 
   usage(): void {
-    for (const [usage, quota] of this.#tables) {
-      const subject = quota.largest;
-      usage.report(quota.ratioOf(subject ?? ""), () => subject);
+    for (const [usage, shares] of this.#tables) {
+      const subject = shares.largest;
+      usage.report(shares.ratioOf(subject ?? ""), () => subject);
     }
   }
 
-  /** Clears the quota usage gauges, because this server no longer runs the consumer groups. */
+  /** Clears the share usage gauges, because this server no longer runs the consumer groups. */
   close(): void {
     for (const [usage] of this.#tables) usage.report(undefined);
   }

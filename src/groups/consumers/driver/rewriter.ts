@@ -66,8 +66,8 @@ export class StateRewriter {
       const deleted = this.#deps.deleteBefore(running.from);
       running.isDeleted.resolve(deleted.then(() => true).catch(() => false));
     }
-    const { groupQuota, partitionQuota, context } = this.#core;
-    const values = groupQuota.total + partitionQuota.total + context.lanes.total;
+    const { groupShares, partitionShares, context } = this.#core;
+    const values = groupShares.total + partitionShares.total + context.lanes.total;
     if (this.#log.growth.isRewriteDue(values * limits.storedValueBytes)) void this.start();
   }
 

@@ -400,7 +400,7 @@ export class ConsumerRound {
   }
 
   /**
-   * Adds the topic's new partitions to the group. If that exceeds the partition quota, returns false and fails the
+   * Adds the topic's new partitions to the group. If that exceeds the partition share, returns false and fails the
    * waiting polls, because the workers would otherwise silently miss those partitions' records.
    */
   #coversTopic(group: Group): boolean {

@@ -6,7 +6,7 @@
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
  * about it is stored: after a leader change, the record is simply redelivered.
  */
-import { keepsUnfinished, NO_ROOM, ProglogError, Quota, recordSize } from "#base";
+import { keepsUnfinished, NO_ROOM, ProglogError, Shares, recordSize } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
 import { finish, requeue } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
@@ -55,7 +55,7 @@ export class WaitingResults {
   readonly #core: Dispatcher;
   readonly #topics: Topics;
   readonly #groups = new Map<Group, WaitingGroup>();
-  readonly #memory = new Quota(memoryPlan().waitingOutputBytes);
+  readonly #memory = new Shares(memoryPlan().waitingOutputBytes);
 
   constructor(core: Dispatcher, topics: Topics) {
     this.#core = core;

@@ -4,7 +4,7 @@ import type { RequestId, Sender } from "./event.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import { type Member, GroupMembers, type Parked } from "./members.ts";
 import type { AssignableTopic, ModernGroup, ModernMember } from "./modern/group.ts";
-import type { GroupQuota } from "./quota.ts";
+import type { GroupShares } from "./shares.ts";
 import type { GroupTable } from "./table.ts";
 import type { OffsetChange } from "./stored.ts";
 
@@ -25,7 +25,7 @@ export interface GroupHost {
   /** Returns a token that is higher than all earlier ones, across all groups and leader changes. */
   nextToken(): number;
   readonly table: GroupTable;
-  readonly quota: GroupQuota;
+  readonly shares: GroupShares;
 }
 
 /** An id that a client got, but has not joined with yet (KIP-394). */
@@ -76,7 +76,7 @@ export type Purpose =
 export class GroupContext {
   readonly id: string;
   readonly host: GroupHost;
-  /** The principal that owns the group, and whose quota is charged for it. Empty if the owner is unknown. */
+  /** The principal that owns the group, and whose share is charged for it. Empty if the owner is unknown. */
   owner = "";
   /**
    * The principal that sent the current request. Empty if the current event is not a request, or if clients are not

@@ -9,7 +9,7 @@ import * as limits from "./limits.ts";
 import { fetchErrorOf } from "./modern/fencing.ts";
 import { ModernGroup } from "./modern/group.ts";
 import type { GroupUse } from "./owner.ts";
-import { GroupQuota, type GroupsUsage, type OnRejected } from "./quota.ts";
+import { GroupShares, type GroupsUsage, type OnRejected } from "./shares.ts";
 import { rejectionOf } from "./replies.ts";
 import type { GroupTable } from "./table.ts";
 
@@ -92,14 +92,14 @@ export class Groups {
 
   /** The approximate memory that all active groups and their members use, in bytes. */
   get heldBytes(): number {
-    return this.#host?.quota.held.total ?? 0;
+    return this.#host?.shares.held.total ?? 0;
   }
 
   /**
-   * The quota usage of the heaviest user; undefined if this server is not the leader. Iterates over all group owners.
+   * The share usage of the heaviest user; undefined if this server is not the leader. Iterates over all group owners.
    */
   get usage(): GroupsUsage | undefined {
-    return this.#host?.quota.usage;
+    return this.#host?.shares.usage;
   }
 
   /** The resources that all groups share. Undefined until this server is the leader and has loaded the group table. */
@@ -131,7 +131,7 @@ export class Groups {
       topicNamed: this.#options.topicNamed ?? (() => undefined),
       nextToken: () => ++this.#lastToken,
       table,
-      quota: new GroupQuota(table, this.#options.onRejected),
+      shares: new GroupShares(table, this.#options.onRejected),
     };
     this.#standing = host;
     for (const groupId of table.groupIds) {
@@ -231,10 +231,13 @@ export class Groups {
     return (this.#cores.get(groupId) ?? this.#stored(groupId))?.use;
   }
 
-  /** Whether an offset commit from the principal `subject` could be rejected by the group table's quota. */
+  /**
+   * Whether an offset commit from the principal `subject` could be rejected for lack of room in its share of the group
+   * table.
+   */
   isShortOfCapacity(groupId: string, subject: string): boolean {
     const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
-    return this.#host?.quota.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
+    return this.#host?.shares.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
   }
 
   /** All groups, for ListGroups; none if this server does not lead. */
@@ -302,11 +305,11 @@ export class Groups {
       if (action.kind === "append") this.#appends.set(action.token, core);
       actions.push(action);
     }
-    const quota = this.#host?.quota;
-    quota?.held.add(owner, -bytes);
-    quota?.held.add(core.owner, core.bytes);
-    quota?.reserved.add(owner, -reservedBytes);
-    quota?.reserved.add(core.owner, core.reservedBytes);
+    const shares = this.#host?.shares;
+    shares?.held.add(owner, -bytes);
+    shares?.held.add(core.owner, core.bytes);
+    shares?.reserved.add(owner, -reservedBytes);
+    shares?.reserved.add(core.owner, core.reservedBytes);
     if (core.isIdle) {
       this.#cores.delete(core.id);
       this.#deadlines.delete(core);

@@ -17,8 +17,8 @@
  *   `GroupContext`.
  * - `modern/` has the rules of modern groups, on the same context. `heartbeat` is their entry point, `targets`
  *   decides where the partitions should be, `reconcile` moves them there, and `journal` orders the changes.
- * - `owner` tracks which authenticated client (subject) owns a group, and `quota` limits the total size of each owner's
- *   groups.
+ * - `owner` tracks which authenticated client (subject) owns a group, and `shares` limits the total size of each
+ *   owner's groups.
  * - `Groups` owns the cores of a server. Drivers use only this class.
  * - `GroupTable` is the groups' stored state: the result of the last rebalance, and committed
  *   offsets. The driver stores its entries, and a new leader reads them (`src/groups/kafka/driver/group-log.ts`).

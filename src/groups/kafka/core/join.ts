@@ -50,20 +50,20 @@ function rejectionOfJoin(group: GroupContext, event: JoinEvent): number | undefi
   return members.size === 0 || isConsistent ? undefined : GROUP_ERROR.inconsistentProtocol;
 }
 
-/** Whether accepting this JoinGroup would exceed the group's member limit, its size limit, or its owner's quota. */
+/** Whether accepting this JoinGroup would exceed the group's member limit, its size limit, or its owner's share. */
 function isFull(group: GroupContext, event: JoinEvent): boolean {
   const { members, pending } = group;
-  const { quota } = group.host;
+  const { shares } = group.host;
   const { memberId, instanceId } = event;
   const knownId = memberId === "" && instanceId !== null ? members.idOf(instanceId) : memberId;
   const known = members.get(knownId ?? "");
   const isNew = known === undefined && !pending.has(memberId);
   const count = members.size + pending.size + 1;
-  if (isNew && !quota.admitsSize(group, count, limits.groupMembersMax)) return true;
+  if (isNew && !shares.admitsSize(group, count, limits.groupMembersMax)) return true;
   const bytes = memberBytes(event) - (known === undefined ? 0 : memberBytes(known));
   const allBytes = members.bytes + bytes;
-  if (bytes > 0 && !quota.admitsSize(group, allBytes, limits.groupEntryBytesMax)) return true;
-  return !quota.admits(group, "members", bytes);
+  if (bytes > 0 && !shares.admitsSize(group, allBytes, limits.groupEntryBytesMax)) return true;
+  return !shares.admits(group, "members", bytes);
 }
 
 function joinWithoutId(group: GroupContext, event: JoinEvent): void {

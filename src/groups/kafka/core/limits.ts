@@ -14,7 +14,7 @@ export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
  */
 export const groupTableBytesMax: number = 12 * MiB;
 /**
- * Each owner's quota in the group table, as a fraction of the space that is still free. The fraction depends on what a
+ * Each owner's share of the group table, as a fraction of the space that is still free. The fraction depends on what a
  * request adds. For example, a sole owner can add offsets until its groups total 3 MiB (a third of the 9 MiB that are
  * then free), members until 4 MiB, and assignments until 6 MiB.
  */

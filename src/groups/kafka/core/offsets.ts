@@ -33,11 +33,11 @@ export function commit(group: GroupContext, event: CommitEvent): void {
   });
   const changes = accepted(event.offsets, errorCodes).map(changeOf);
   const waiting: WaitingOffsets = { kind: "commit", request: event.request, errorCodes };
-  const { table, quota } = group.host;
+  const { table, shares } = group.host;
   const growth = table.growthBy(group.id, changes);
   if (
-    !quota.admits(group, "offsets", growth) ||
-    !quota.admitsSize(group, sizeOf(changes), limits.groupEntryBytesMax)
+    !shares.admits(group, "offsets", growth) ||
+    !shares.admitsSize(group, sizeOf(changes), limits.groupEntryBytesMax)
   ) {
     rejectOffsets(group, waiting, GROUP_ERROR.invalidCommitSize);
   } else if (event.isTransactional === true && changes.length > 0) {
@@ -49,7 +49,7 @@ export function commit(group: GroupContext, event: CommitEvent): void {
 
 /**
  * Encodes a transaction's consumer offsets as an entry, to be appended when the transaction commits. The entry does not
- * count against the group owner's quota until then, so the owner can end up over its quota. The excess is bounded,
+ * count against the group owner's share until then, so the owner can end up over its share. The excess is bounded,
  * because the number of open transactions is limited.
  */
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {

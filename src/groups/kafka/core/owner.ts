@@ -46,8 +46,8 @@ export function canGrowBy(request: GroupRequest): boolean {
 
 /**
  * Makes the requesting client the group's owner if two conditions hold. First, the group has no owner, is unused, or
- * should be transferred for quota reasons (see `suggestsTakeover`). Second, the client is a member of the group. If the
- * group has no members, a request to join or to commit offsets is enough.
+ * should be transferred because of its owner's usage (see `suggestsTakeover`). Second, the client is a member of the
+ * group. If the group has no members, a request to join or to commit offsets is enough.
  */
 export function claim(group: GroupContext, request: GroupRequest): void {
   const { id, owner, subject, hasMembers, host } = group;
@@ -56,13 +56,13 @@ export function claim(group: GroupContext, request: GroupRequest): void {
   const isFirst = !hasMembers && canGrowBy(request);
   const bytes = host.table.bytesOf(id) + group.reserved.bytes;
   const isUnused = bytes === 0 && !hasMembers;
-  const isOpen = owner === "" || isUnused || host.quota.suggestsTakeover(group, bytes);
+  const isOpen = owner === "" || isUnused || host.shares.suggestsTakeover(group, bytes);
   if (isOpen && (isMember || isFirst)) group.owner = subject;
 }
 
 /**
  * Appends an entry that records the group's owner, if the table does not show that owner yet. The entry is placed
- * before the other entries of the current event, so that their bytes count against the right quota from the start.
+ * before the other entries of the current event, so that their bytes count against the right share from the start.
  */
 export function storeOwner(group: GroupContext): void {
   const { id, owner, appends, actions, host } = group;

@@ -6,7 +6,7 @@ import { NO_BYTES } from "./stored.ts";
 
 /**
  * Appends an entry with the group's generation, members and assignments. `assignments` defaults to the members' current
- * ones. Returns the append's token, or undefined if the entry would exceed the size limit or the owner's quota.
+ * ones. Returns the append's token, or undefined if the entry would exceed the size limit or the owner's share.
  */
 export function storeGroup(
   group: GroupContext,
@@ -19,12 +19,12 @@ export function storeGroup(
     return { ...member, assignment: assignments.get(member.id) ?? NO_BYTES };
   });
   const stored = { generation, protocolType, protocol, leader, members };
-  const { table, quota } = group.host;
+  const { table, shares } = group.host;
   let payload = encodeGroupEntry(group.id, stored);
   const growth = table.growthTo(group.id, payload.length);
   const fits =
-    quota.admitsSize(group, payload.length, limits.groupEntryBytesMax) &&
-    quota.admits(group, "assignments", growth);
+    shares.admitsSize(group, payload.length, limits.groupEntryBytesMax) &&
+    shares.admits(group, "assignments", growth);
   if (!fits && members.length > 0) return undefined;
   // The entry that marks the group as empty must be stored even if it exceeds a limit. Shrink it by clearing the
   // protocol type, which is the only part of an empty group's state that can be long.

@@ -28,7 +28,7 @@ type OffsetsByPartition = Map<number, StoredOffset>;
 
 interface Row {
   readonly id: string;
-  /** The principal that owns the group, and whose quota is charged for it. Empty if the owner is unknown. */
+  /** The principal that owns the group, and whose share is charged for it. Empty if the owner is unknown. */
   owner: string;
   /** The row's size in `encode()`, without the owner. */
   bytes: number;
@@ -69,7 +69,7 @@ const WITHOUT_TOPICS: KnownTopics = { named: () => undefined, withId: () => unde
  * The replicated state of all groups: for each one, the result of its last rebalance and its committed offsets. The
  * coordinator builds the table by applying log entries, and removes the offsets of topics that have been deleted.
  *
- * A group with neither members nor offsets is called unused, and counts against no quota. It is removed after
+ * A group with neither members nor offsets is called unused, and counts against no share. It is removed after
  * `limits.groupUnusedMs`, or earlier if the unused groups together exceed `limits.groupsUnusedBytesMax`. A group that
  * holds records is not unused (see `AssignedTopics`).
  */
@@ -165,7 +165,7 @@ export class GroupTable {
     return this.#rows.get(groupId)?.owner ?? "";
   }
 
-  /** The bytes that a group counts against its owner's quota. */
+  /** The bytes that a group counts against its owner's share. */
   bytesOf(groupId: string): number {
     const row = this.#rows.get(groupId);
     return row === undefined || isUnused(row) ? 0 : row.bytes + this.#assigned.bytesOf(groupId);
@@ -201,7 +201,7 @@ export class GroupTable {
     }
   }
 
-  /** How many additional bytes would count against the owner's quota if these offset changes were applied. */
+  /** How many additional bytes would count against the owner's share if these offset changes were applied. */
   growthBy(groupId: string, changes: readonly OffsetChange[]): number {
     let bytes = 0;
     for (const change of changes) {
@@ -219,12 +219,12 @@ export class GroupTable {
   }
 
   /**
-   * How many additional bytes would count against the owner's quota if an entry of size `entryBytes` replaced the
+   * How many additional bytes would count against the owner's share if an entry of size `entryBytes` replaced the
    * group's stored rebalance result.
    */
   growthTo(groupId: string, entryBytes: number): number {
     const bytes = entryBytes - (this.#rows.get(groupId)?.group?.length ?? 0);
-    // A new or unused group does not count against the quota yet, so the growth is the whole entry: the group id and
+    // A new or unused group does not count against the share yet, so the growth is the whole entry: the group id and
     // the rebalance result. For any other group, subtract the id and the old result, because both are already counted.
     return Math.max(0, this.bytesOf(groupId) === 0 ? entryBytes : bytes - headBytes(groupId));
   }

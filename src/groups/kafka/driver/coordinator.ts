@@ -418,7 +418,7 @@ export class Coordinator {
     }
   }
 
-  /** Removes the offsets of deleted topics from the group table, and updates the quota usage metrics. */
+  /** Removes the offsets of deleted topics from the group table, and updates the share usage metrics. */
   updateUsage(): void {
     this.#log?.forgetDeletedTopics();
     this.forgetUnused();
@@ -566,7 +566,7 @@ export class Coordinator {
     if (usage !== undefined && usage.offsetsRatio >= 1) this.#warnOfFullTable(usage.subject);
   }
 
-  /** Logs that a client has used up its quota for committed offsets. Logs once, until the groups are reloaded. */
+  /** Logs that a client has used up its share for committed offsets. Logs once, until the groups are reloaded. */
   #warnOfFullTable(subject: string | undefined): void {
     if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
     this.#hasWarnedOfFullTable = true;

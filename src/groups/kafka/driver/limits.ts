@@ -3,7 +3,7 @@ const MiB = 1024 * KiB;
 
 /** The number of groups, partitions or stored entries that are processed in one turn of the event loop. */
 export const groupElementsPerTurn = 1_000;
-/** The quota usage metrics are updated whenever the total size of all groups has changed by this many bytes. */
+/** The share usage metrics are updated whenever the total size of all groups has changed by this many bytes. */
 export const groupUsageStepBytes: number = 16 * KiB;
 /**
  * A new snapshot of the group table is written once the bytes appended since the last snapshot exceed the table's size

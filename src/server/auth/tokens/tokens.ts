@@ -1,4 +1,4 @@
-import { ProglogError, Quota, reportLimit, Semaphore } from "#base";
+import { ProglogError, Shares, reportLimit, Semaphore } from "#base";
 import type { Clock, Observer } from "#base";
 import * as limits from "../limits.ts";
 import { checkToken, keyIdOf } from "./claims.ts";
@@ -26,7 +26,7 @@ export class Tokens {
   /** Limits the CPU time that clients can use before they are authenticated. */
   readonly #slots = new Semaphore(limits.tokenChecksMax);
   /** The tokens that wait for new keys hold no slot, so that unknown key ids cannot delay valid tokens. */
-  readonly #awaitingKeys = new Quota(limits.tokenChecksWaitingMax);
+  readonly #awaitingKeys = new Shares(limits.tokenChecksWaitingMax);
   readonly #logged = { sinceMs: -Infinity, count: 0, omitted: 0 };
 
   constructor(options: TokensOptions) {

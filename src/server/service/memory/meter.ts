@@ -1,4 +1,4 @@
-import { heldEntries, Quota, UsageBySubject } from "#base";
+import { heldEntries, Shares, UsageBySubject } from "#base";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -42,8 +42,8 @@ export class Meter {
   readonly callsBytesMax: number;
   #bytes = 0;
   readonly #held: typeof heldEntries;
-  readonly #calls = new Quota(limits.callsMax, baseLimits.clientShareOfFree);
-  readonly #callsBytes: Quota;
+  readonly #calls = new Shares(limits.callsMax, baseLimits.clientShareOfFree);
+  readonly #callsBytes: Shares;
   readonly #accounts = new Set<Account>();
   /** How often `change` has been called. This serves as the logical clock for `Account.movedAt`. */
   #changes = 0;
@@ -52,7 +52,7 @@ export class Meter {
     this.#held = held;
     this.bytesMax = bytesMax ?? memoryPlan().requestBytes;
     this.callsBytesMax = callsBytesMax ?? memoryPlan().callBytes;
-    this.#callsBytes = new Quota(this.callsBytesMax, baseLimits.clientShareOfFree);
+    this.#callsBytes = new Shares(this.callsBytesMax, baseLimits.clientShareOfFree);
   }
 
   /**
@@ -113,7 +113,7 @@ export class Meter {
    * The last `RESERVED_FRACTION` of `callsBytesMax` is reserved for connections with few calls, so that one busy
    * connection cannot lock out the others. A connection may use the reserve only if all its calls together cost at most
    * `RESERVED_FRACTION` of the remaining free memory. A subject could evade this rule by opening many connections, so
-   * each subject also has a quota.
+   * each subject also has a share.
    */
   hasCapacityFor(bytes: number, callsBytes: number, subject = ""): boolean {
     if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
@@ -185,7 +185,7 @@ export class Account {
     return this.#subject;
   }
 
-  /** Changes the connection's subject. Calls that are already open then count against the new subject's quota. */
+  /** Changes the connection's subject. Calls that are already open then count against the new subject's share. */
   set subject(subject: string) {
     if (this.#isClosed) return;
     this.meter.changeCalls(this.#subject, -this.#calls, -this.#callsBytes);

@@ -90,7 +90,7 @@ export interface TailSink {
 }
 
 export interface TailOptions {
-  /** The subject whose quota and queues the stream uses. Defaults to an anonymous client. */
+  /** The subject whose shares and queues the stream uses. Defaults to an anonymous client. */
   readonly subject?: string | undefined;
   readonly format: TailFormat;
   /** The first offset. If it cannot be read yet, the stream waits for it. */

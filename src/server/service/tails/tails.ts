@@ -1,7 +1,7 @@
 import {
   limitError,
   ProglogError,
-  Quota,
+  Shares,
   reported,
   reportLimit,
   Semaphore,
@@ -45,7 +45,7 @@ export interface TailsOptions {
  * same format, and read once for all readers at the same offset.
  *
  * All partitions share three resources: event loop time, memory for encoded records (pages) and large batches, and
- * concurrent disk reads. Each resource is granted to subjects round robin. Each subject also has a quota of waiting
+ * concurrent disk reads. Each resource is granted to subjects round robin. Each subject also has a share of waiting
  * streams and calls.
  */
 export class Tails {
@@ -66,8 +66,8 @@ export class Tails {
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
   readonly #runSoon: (task: () => void) => void;
   readonly #ready = new LinkedRoundRobin<TailEntry>();
-  readonly #entries = new Quota(limits.tailWaitersMax);
-  readonly #wholeTopics = new Quota(limits.wholeTopicWaitersMax);
+  readonly #entries = new Shares(limits.tailWaitersMax);
+  readonly #wholeTopics = new Shares(limits.wholeTopicWaitersMax);
   #scheduled = false;
   #turnEndsAt = 0;
   #closed: ProglogError | undefined;
@@ -118,8 +118,8 @@ export class Tails {
   }
 
   /**
-   * Charges `slots` to the subject's quota for streams that read all partitions of a topic. Throws `RESOURCE_EXHAUSTED`
-   * if the quota is used up. Such streams must also pass the general limit that `admit` enforces.
+   * Charges `slots` to the subject's share for streams that read all partitions of a topic. Throws `RESOURCE_EXHAUSTED`
+   * if the share is used up. Such streams must also pass the general limit that `admit` enforces.
    */
   takeShare(slots: number, subject = ""): void {
     this.#take(this.#wholeTopics, subject, slots, "are reading all partitions of a topic");
@@ -132,7 +132,7 @@ export class Tails {
   // The following methods are meant only for `PartitionTails` and `WholeTopicStream`.
 
   /**
-   * Counts a new stream or waiting call against the subject's quota. Throws `RESOURCE_EXHAUSTED` if the quota is used
+   * Counts a new stream or waiting call against the subject's share. Throws `RESOURCE_EXHAUSTED` if the share is used
    * up. After `close(error)`, throws that error.
    */
   admit(subject = ""): void {
@@ -141,8 +141,8 @@ export class Tails {
   }
 
   /**
-   * Takes back a slot that the subject has just released. Unlike `admit`, this does not check the subject's quota, so
-   * it succeeds even if the quota has shrunk in the meantime.
+   * Takes back a slot that the subject has just released. Unlike `admit`, this does not check the subject's share, so
+   * it succeeds even if the share has shrunk in the meantime.
    */
   readmit(subject: string): void {
     if (this.#closed !== undefined) throw this.#closed;
@@ -164,12 +164,12 @@ export class Tails {
     this.#schedule();
   }
 
-  #take(quota: Quota, subject: string, slots: number, what: string): void {
-    if (!quota.admits(subject, slots)) {
+  #take(shares: Shares, subject: string, slots: number, what: string): void {
+    if (!shares.admits(subject, slots)) {
       const message = `too many streams ${what}: retry later or on another server`;
       throw reported(this.observer, limitError("waiting_reads", message), subject);
     }
-    quota.add(subject, slots);
+    shares.add(subject, slots);
   }
 
   turnIsOver(): boolean {

@@ -94,7 +94,7 @@ export class WholeTopicStream implements ChangeListener {
   #roundVisits = 0;
   #roundRecords = 0;
   /**
-   * How many slots this stream holds in the quota for whole-topic streams. It needs one slot for reading, plus one for
+   * How many slots this stream holds in the share for whole-topic streams. It needs one slot for reading, plus one for
    * each partition that it watches for new records.
    */
   #shareSlots = 0;

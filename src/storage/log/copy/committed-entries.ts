@@ -1,4 +1,4 @@
-import { assert, ProglogError, Quota, throwIfAborted } from "#base";
+import { assert, ProglogError, Shares, throwIfAborted } from "#base";
 import type { Entry } from "#base";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
@@ -44,7 +44,7 @@ export class CommittedEntries {
   readonly #deps: LogParts;
   readonly #reader: LogParts["reader"];
   readonly #sorting: Sorting;
-  readonly #searchAheadBudget = new Quota(limits.segmentsAheadMax);
+  readonly #searchAheadBudget = new Shares(limits.segmentsAheadMax);
 
   /** `reader` must be able to read both local and cold segments. */
   constructor(deps: LogParts, reader: LogParts["reader"], sorting: Sorting) {

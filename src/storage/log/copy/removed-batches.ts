@@ -3,7 +3,7 @@
  * batches, but an erasure must still remove its records from them.
  */
 import { batchEndOffset, DEFAULT_TOPIC_ID, isEmptiedBatch, ProglogError } from "#base";
-import type { Quota } from "#base";
+import type { Shares } from "#base";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
@@ -34,7 +34,7 @@ type RemovedBatchesDeps = Pick<LogParts, "committed" | "reader" | "segments" | "
  */
 export async function* removedBatches(
   deps: RemovedBatchesDeps,
-  aheadBudget: Quota,
+  aheadBudget: Shares,
   topicIds: readonly number[],
   withDeleted: boolean,
 ): AsyncGenerator<StoredBatch, void> {

@@ -1,4 +1,4 @@
-import { isTransactionalBatch, offsetOutOfRange, Quota } from "#base";
+import { isTransactionalBatch, offsetOutOfRange, Shares } from "#base";
 import type { Isolation, ProglogError } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
@@ -60,7 +60,7 @@ const EMPTY_SEGMENTS_MAX = 8;
 export class BatchFinder {
   readonly #segments: SegmentList;
   readonly #windows: SharedWindows;
-  readonly #aheadBudget = new Quota(limits.segmentsAheadMax);
+  readonly #aheadBudget = new Shares(limits.segmentsAheadMax);
   readonly #cold: ColdReads | undefined;
   readonly #starts = new SegmentStarts();
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Quota } from "#base";
+import { Shares } from "#base";
 import { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { SegmentsAhead } from "./read-ahead.ts";
@@ -13,7 +13,7 @@ test("the result of a segment that has changed is dropped, and the budget return
     throwIfRemoved: () => undefined,
   }));
   const segments = all as unknown as [Segment, Segment, Segment, Segment];
-  const budget = new Quota(3);
+  const budget = new Shares(3);
   const ahead = new SegmentsAhead(new SegmentList(segments), budget, ({ firstIndex }) =>
     Promise.resolve(firstIndex),
   );
@@ -36,7 +36,7 @@ test("a reader continues if an edit removes the last segment that is being read 
     return segment;
   };
   const list = new SegmentList([0, 1, 2, 3].map(segmentAt));
-  const ahead = new SegmentsAhead(list, new Quota(8), ({ firstIndex }) =>
+  const ahead = new SegmentsAhead(list, new Shares(8), ({ firstIndex }) =>
     Promise.resolve(firstIndex),
   );
   ahead.widen();

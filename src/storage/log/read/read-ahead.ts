@@ -1,4 +1,4 @@
-import type { Quota } from "#base";
+import type { Shares } from "#base";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -17,12 +17,12 @@ interface Begun<T> {
  */
 export class SegmentsAhead<T> {
   readonly #segments: SegmentList;
-  readonly #budget: Quota;
+  readonly #budget: Shares;
   readonly #read: (segment: Segment) => Promise<T>;
   readonly #begun: Begun<T>[] = [];
   #width = 1;
 
-  constructor(segments: SegmentList, budget: Quota, read: (segment: Segment) => Promise<T>) {
+  constructor(segments: SegmentList, budget: Shares, read: (segment: Segment) => Promise<T>) {
     this.#segments = segments;
     this.#budget = budget;
     this.#read = read;

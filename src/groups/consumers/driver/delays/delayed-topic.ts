@@ -1,5 +1,5 @@
 import { Deque, JOB_ROWS_PARTITION, ownerOfDelayed, ProglogError } from "#base";
-import type { Quota, Room, Semaphore, TopicState } from "#base";
+import type { Shares, Room, Semaphore, TopicState } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { failureOf, findPartition } from "#server/service";
@@ -21,7 +21,7 @@ export interface DelayHost extends EndingsHost {
   readonly reads: Semaphore;
   /** Limits how many topics can have their due records loaded in memory at the same time. */
   readonly fetches: Semaphore;
-  readonly markerQuota: Quota;
+  readonly markerShares: Shares;
   /** The topic that stores the most `dedupeId` markers. */
   readonly largestByMarkers: DelayedTopic | undefined;
   countPositions(change: number): void;
@@ -70,7 +70,7 @@ export class DelayedTopic {
   #latestMs = 0;
 
   constructor(host: DelayHost, source: TopicState, { name: topic, settings }: TopicState) {
-    const { deps, reads, markerQuota } = (this.host = host);
+    const { deps, reads, markerShares } = (this.host = host);
     const owner = (this.owner = ownerOfDelayed(settings));
     const open = (partition: number, onResize: (change: number) => void): PendingLog => {
       const reader = findPartition(deps.topics, { topic, partition });
@@ -80,7 +80,7 @@ export class DelayedTopic {
     };
     this.source = source;
     this.records = open(0, (change) => host.countPositions(change));
-    this.markers = open(1, (change) => markerQuota.add(owner, change));
+    this.markers = open(1, (change) => markerShares.add(owner, change));
     this.#logs = [this.records, this.markers];
     this.listing = new Listing(this.records);
   }

@@ -8,7 +8,7 @@ import {
   limitError,
   OVERLAP_SETTINGS,
   ProglogError,
-  Quota,
+  Shares,
   rejected,
   Semaphore,
   sourceIdOfDelayed,
@@ -33,13 +33,13 @@ export class DelayedTopics implements DelayHost {
   readonly reads: Semaphore = new Semaphore(limits.consumerReadsMax);
   readonly fetches: Semaphore = new Semaphore(limits.fetchingTopicsMax);
   readonly checks: Semaphore = new Semaphore(1);
-  readonly markerQuota: Quota;
+  readonly markerShares: Shares;
   readonly jobRoom: JobRoom;
   readonly groups: DelayHost["groups"];
   readonly progress: DelayHost["progress"];
   readonly wake: DelayHost["wake"];
   readonly repair: DelayHost["repair"];
-  readonly #quota = new Quota(limits.delayedTopicsMax);
+  readonly #shares = new Shares(limits.delayedTopicsMax);
   readonly #markerUsage: TableUsage;
   readonly #bySourceId = new Map<number, DelayedTopic>();
   /**
@@ -60,7 +60,7 @@ export class DelayedTopics implements DelayHost {
     this.progress = progress;
     this.wake = wake;
     this.repair = repair;
-    this.markerQuota = new Quota(deps.delayLimits.markersMax);
+    this.markerShares = new Shares(deps.delayLimits.markersMax);
     this.#markerUsage = new TableUsage(deps.observer, "dedupe_ids", () => ({
       topic: this.largestByMarkers?.source.name,
     }));
@@ -201,8 +201,8 @@ export class DelayedTopics implements DelayHost {
     observer.count("delay_failures_total", 0);
     observer.gauge("delayed_records", count);
     observer.gauge("delay_overdue_seconds", overdueMs / 1000);
-    const subject = this.markerQuota.largest;
-    const usedRatio = this.isEmpty ? undefined : this.markerQuota.ratioOf(subject ?? "");
+    const subject = this.markerShares.largest;
+    const usedRatio = this.isEmpty ? undefined : this.markerShares.ratioOf(subject ?? "");
     this.#markerUsage.report(usedRatio, () => subject);
   }
 
@@ -221,7 +221,7 @@ export class DelayedTopics implements DelayHost {
     if (known?.exists === true) return known;
     if (known !== undefined) {
       this.#bySourceId.delete(sourceId);
-      this.#quota.add(known.owner, -1);
+      this.#shares.add(known.owner, -1);
       known.close(topicDeleted(known.source.name));
     }
     const source = this.deps.topics.withId(sourceId);
@@ -230,7 +230,7 @@ export class DelayedTopics implements DelayHost {
     if (source === undefined || stored === undefined) return undefined;
     const topic = new DelayedTopic(this, source, stored);
     this.#bySourceId.set(sourceId, topic);
-    this.#quota.add(topic.owner, 1);
+    this.#shares.add(topic.owner, 1);
     topic.advance();
     return topic;
   }
@@ -241,8 +241,8 @@ export class DelayedTopics implements DelayHost {
   }
 
   async #createFor(source: TopicState, creator: string): Promise<DelayedTopic> {
-    if (!this.#quota.admits(creator, 1)) {
-      const message = `at most ${limits.delayedTopicsMax} topics can use delays or dedupeIds, and this client has reached its share of that limit: delete unused topics`;
+    if (!this.#shares.admits(creator, 1)) {
+      const message = `at most ${limits.delayedTopicsMax} topics can use delays or dedupeIds, and this client has used up its share of that limit: delete unused topics`;
       throw limitError("delayed_topics", message, { details: { retryable: "false" } });
     }
     const name = delayedTopicOf(source.id);

@@ -23,7 +23,7 @@ import {
   changeOfOutput,
   limitError,
   ProglogError,
-  Quota,
+  Shares,
   randomId,
   reported,
   RoundRobinQueue,
@@ -110,7 +110,7 @@ export class Delays implements PlanContext {
    */
   readonly #queue = new RoundRobinQueue<ScheduleCall | DelayedTopic>();
   readonly #awake = new Set<DelayedTopic>();
-  readonly #callQuota = new Quota(limits.queuedCallsMax);
+  readonly #callShares = new Shares(limits.queuedCallsMax);
   /** The calls whose records are in the uncommitted entry, each with the results to return after the commit. */
   #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
   readonly #occurrences: Occurrence[] = [];
@@ -382,18 +382,18 @@ export class Delays implements PlanContext {
     return topic;
   }
 
-  /** Runs `call`, or rejects it if the authenticated client `subject` has exceeded its quota of concurrent calls. */
+  /** Runs `call`, or rejects it if the authenticated client `subject` has exceeded its share of concurrent calls. */
   async #counted<T>(subject: string, call: () => Promise<T>): Promise<T> {
-    this.#callQuota.add(subject, 1);
+    this.#callShares.add(subject, 1);
     try {
-      if (this.#callQuota.admits(subject, 0)) return await call();
+      if (this.#callShares.admits(subject, 0)) return await call();
       const full = limitError(
         "consumer_calls",
         "too many calls for delayed records are queued: try again",
       );
       throw this.#rejection(full, subject);
     } finally {
-      this.#callQuota.add(subject, -1);
+      this.#callShares.add(subject, -1);
     }
   }
 

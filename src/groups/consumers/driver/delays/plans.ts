@@ -109,7 +109,7 @@ export function planChanges(
     return result;
   });
   if (newIds > 0) host.jobRoom.check(topic, loadedRowsOf(topic), draft.size);
-  if (firsts.size > 0 && !host.markerQuota.admits(topic.owner, firsts.size)) {
+  if (firsts.size > 0 && !host.markerShares.admits(topic.owner, firsts.size)) {
     throw tooManyMarkers(topic, call?.subject);
   }
   const bytes = entryBytesOf(attachments);
@@ -148,13 +148,13 @@ function locator(stored: Attachment, locate: (placement: Placement) => Located):
  * message never reveals another topic's name.
  */
 function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): ProglogError {
-  const { deps, markerQuota, largestByMarkers: largest = topic } = topic.host;
+  const { deps, markerShares, largestByMarkers: largest = topic } = topic.host;
   const { name } = largest.source;
   const isVisible = largest === topic || (subject !== undefined && deps.mayProduce(subject, name));
   const cause = isVisible
     ? `The topic "${name}" holds the most dedupeIds (${largest.markers.table.size})`
     : "Another topic holds the most dedupeIds (see table.nearly-full in the leader's log)";
-  const message = `a new dedupeId cannot be stored: all topics share a limit of ${markerQuota.max}, and each authenticated client can use only part of it. ${cause}: shorten its dedupeMs, and try again later`;
+  const message = `a new dedupeId cannot be stored: all topics share a limit of ${markerShares.max}, and each authenticated client can use only part of it. ${cause}: shorten its dedupeMs, and try again later`;
   return limitError("dedupe_ids", message);
 }
 

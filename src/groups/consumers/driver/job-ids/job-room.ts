@@ -1,4 +1,4 @@
-import { limitError, Quota, TableUsage } from "#base";
+import { limitError, Shares, TableUsage } from "#base";
 import { memoryPlan } from "#memory";
 import { failureOf } from "#server/service";
 import type { Attachment, Attachments } from "../attachments.ts";
@@ -19,8 +19,8 @@ interface Topic {
  */
 export class JobRoom {
   readonly #deps: Dependencies;
-  readonly #byTopic: Quota;
-  readonly #byOwner: Quota;
+  readonly #byTopic: Shares;
+  readonly #byOwner: Shares;
   readonly #usage: TableUsage;
   readonly #topics = new Map<JobRows, Topic>();
   /** The topics that may have expired rows. */
@@ -34,8 +34,8 @@ export class JobRoom {
   constructor(deps: Dependencies) {
     const { jobIdsMax = memoryPlan().jobRows } = deps.delayLimits;
     this.#deps = deps;
-    this.#byTopic = new Quota(jobIdsMax, limits.topicShareOfFree);
-    this.#byOwner = new Quota(jobIdsMax, limits.ownerShareOfFree);
+    this.#byTopic = new Shares(jobIdsMax, limits.topicShareOfFree);
+    this.#byOwner = new Shares(jobIdsMax, limits.ownerShareOfFree);
     this.#usage = new TableUsage(deps.observer, "job_ids", () => ({
       topic: this.#byTopic.largest,
     }));

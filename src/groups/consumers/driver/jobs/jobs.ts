@@ -1,4 +1,4 @@
-import { abortError, limitError, onAbort, Quota, rejected, reported, Semaphore } from "#base";
+import { abortError, limitError, onAbort, Shares, rejected, reported, Semaphore } from "#base";
 import type { JobPage, JobPosition, JobReport, ProglogError } from "#base";
 import type { Group } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
@@ -30,7 +30,7 @@ export class Jobs {
   readonly #changes: JobChanges;
   readonly #pages = new Semaphore(jobLimits.concurrentPagesMax);
   readonly #indexes = new LetterIndexes();
-  readonly #watched = new Quota(limits.watchedJobsMax);
+  readonly #watched = new Shares(limits.watchedJobsMax);
   readonly #waits = new Set<Wait>();
   #cancelCheck: (() => void) | undefined;
   #ended: ProglogError | undefined;

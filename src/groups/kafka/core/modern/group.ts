@@ -67,7 +67,7 @@ export class ModernGroup {
   topics: ReadonlyMap<string, AssignableTopic> = new Map();
   partitionCount = 0;
   lookedUpAtMs: number = -Infinity;
-  /** True if the target assignment was not computed, because it would exceed the group owner's memory quota. */
+  /** True if the target assignment was not computed, because it would exceed the group owner's memory share. */
   isTooLarge = false;
   #membersBytes = 0;
 

@@ -81,7 +81,7 @@ function joiner(group: GroupContext, modern: ModernGroup, event: Heartbeat): Mod
   const previous = instanceId === null ? undefined : modern.instances.get(instanceId);
   if (previous !== undefined) return previous.epoch === EPOCH.away ? previous : UNRELEASED;
   const count = modern.members.size + 1;
-  if (!group.host.quota.admitsSize(group, count, limits.groupMembersMax)) return FULL;
+  if (!group.host.shares.admitsSize(group, count, limits.groupMembersMax)) return FULL;
   return newMember(memberId, {
     settings: NO_SETTINGS,
     epoch: EPOCH.join,
@@ -136,7 +136,7 @@ function advance(
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
   if (isUpdated || hasChanged) storeMember(group, modern, member, previousId);
   if (isFull || modern.isTooLarge) {
-    // A size limit or quota is exceeded. If the member has just joined, undo the join, so that its subscription does
+    // A size limit or share is exceeded. If the member has just joined, undo the join, so that its subscription does
     // not prevent the other members from getting their assignments.
     if (isNew) endSession(group, modern, member);
     return FULL;
@@ -160,7 +160,7 @@ function advance(
 
 /**
  * Adds the member to the group, or updates its id and settings. Returns false if that would exceed the member size
- * limit or the group owner's quota.
+ * limit or the group owner's share.
  */
 function update(
   group: GroupContext,

@@ -29,17 +29,17 @@ export function storeMember(
   member.lastChange = journal.last;
 }
 
-/** Whether the member's stored size can grow by `bytes` within the member size limit and the group owner's quota. */
+/** Whether the member's stored size can grow by `bytes` within the member size limit and the group owner's share. */
 export function admitsGrowth(
   group: GroupContext,
   member: ModernMember,
   growth: "members" | "assignments",
   bytes: number,
 ): boolean {
-  const { quota } = group.host;
+  const { shares } = group.host;
   return (
-    quota.admitsSize(group, member.storedBytes + bytes, limits.groupMemberBytesMax) &&
-    quota.admits(group, growth, bytes)
+    shares.admitsSize(group, member.storedBytes + bytes, limits.groupMemberBytesMax) &&
+    shares.admits(group, growth, bytes)
   );
 }
 

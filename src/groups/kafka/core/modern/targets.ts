@@ -63,7 +63,7 @@ function* compute(group: GroupContext, modern: ModernGroup): Generator<void, voi
   }
   if (!hasChanged) return;
   const growth = (count - modern.partitionCount) * PARTITION_BYTES;
-  modern.isTooLarge = !group.host.quota.admitsHeld(group, growth);
+  modern.isTooLarge = !group.host.shares.admitsHeld(group, growth);
   if (modern.isTooLarge) return;
   modern.topics = topics;
   modern.partitionCount = count;

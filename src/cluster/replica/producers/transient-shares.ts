@@ -1,14 +1,14 @@
-import { Quota, shareRatio } from "#base";
+import { Shares, shareRatio } from "#base";
 import type { ProducerIdentity } from "#base";
 import * as limits from "../limits.ts";
 
 /**
  * Limits the space that transient producers use in `ProducerPartitions`, both per subject and per producer. A limit per
- * subject is not enough, because all unauthenticated clients are one subject. Only the leader enforces this quota, when
+ * subject is not enough, because all unauthenticated clients are one subject. Only the leader enforces this share, when
  * it accepts or rejects a batch.
  */
-export class TransientQuota {
-  readonly #byOwner: Quota;
+export class TransientShares {
+  readonly #byOwner: Shares;
   /**
    * The bytes used by each producer id in its latest epoch. Transient ids are reassigned by bumping the epoch, so rows
    * of earlier epochs were written by other clients and are not charged to this producer.
@@ -16,7 +16,7 @@ export class TransientQuota {
   readonly #byProducer = new Map<number, { readonly epoch: number; bytes: number }>();
 
   constructor(bytesMax: number) {
-    this.#byOwner = new Quota(bytesMax, limits.transientShareOfFree);
+    this.#byOwner = new Shares(bytesMax, limits.transientShareOfFree);
   }
 
   get usedRatio(): number {

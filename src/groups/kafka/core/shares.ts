@@ -2,44 +2,44 @@ import { shareRatio, UsageBySubject } from "#base";
 import * as limits from "./limits.ts";
 import type { GroupTable } from "./table.ts";
 
-/** The kind of data that a request adds to the group table. Each kind has its own quota: see `GroupQuota`. */
+/** The kind of data that a request adds to the group table. Each kind has its own share: see `GroupShares`. */
 export type Growth = "offsets" | "members" | "assignments";
 
-/** Called for each request that is rejected by the group owner's quota or by a per-group limit. */
+/** Called for each request that is rejected by the group owner's share or by a per-group limit. */
 export type OnRejected = (
   limit: "group_offsets" | "group_members" | "group_size",
   subject: string,
 ) => void;
 
-/** The two principals in a quota check: `owner` owns the group, and `subject` sent the current request. */
+/** The two principals in a share check: `owner` owns the group, and `subject` sent the current request. */
 interface Asking {
   readonly owner: string;
   readonly subject: string;
 }
 
-/** The quota usage of the owner whose groups take up the most bytes. */
+/** The share usage of the owner whose groups take up the most bytes. */
 export interface GroupsUsage {
   readonly subject: string | undefined;
-  /** The used fractions of the quotas for offsets and for members. At 1, the quota is exhausted. */
+  /** The used fractions of the shares for offsets and for members. At 1, the share is exhausted. */
   readonly offsetsRatio: number;
   readonly membersRatio: number;
 }
 
 /**
- * A group's bytes count toward its owner's quota, even if another client adds them. Once the owner's usage reaches this
- * fraction of the quota, other clients can no longer add data to the owner's groups.
+ * A group's bytes count toward its owner's share, even if another client adds them. Once the owner's usage reaches this
+ * fraction of the share, other clients can no longer add data to the owner's groups.
  */
 const NON_OWNER_RATIO_MAX = 1 / 2;
 
 /**
- * Enforces the quotas on the size of groups. A group's bytes are charged to the authenticated client that owns it. Each
- * owner may use a fixed fraction of the capacity that is still free (see `shareRatio`).
+ * Enforces the fair shares of the size of groups. A group's bytes are charged to the authenticated client that owns it.
+ * Each owner may use a fixed fraction of the capacity that is still free (see `shareRatio`).
  *
  * The fraction depends on what a request adds. It is smallest for offsets, so that members can still join after the
  * owner has run out of space for offsets. It is largest for assignments, so that members that were allowed to join can
  * complete their rebalance.
  */
-export class GroupQuota {
+export class GroupShares {
   readonly #table: GroupTable;
   readonly #onRejected: OnRejected | undefined;
   /** The memory used by active groups (those with members or requests in progress), in bytes per owner. */
@@ -64,7 +64,7 @@ export class GroupQuota {
     };
   }
 
-  /** Returns whether `bytes` more fit into the quota (see `fits`), and calls `onRejected` if they do not. */
+  /** Returns whether `bytes` more fit into the share (see `fits`), and calls `onRejected` if they do not. */
   admits(asking: Asking, growth: Growth, bytes: number): boolean {
     if (this.fits(asking, growth, bytes)) return true;
     this.#onRejected?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
@@ -78,8 +78,8 @@ export class GroupQuota {
   }
 
   /**
-   * Whether `bytes` more fit into the owner's memory quota. Reports a rejection if not. Unlike `admits`, this does not
-   * check the table quota, so it suits state that is not stored yet.
+   * Whether `bytes` more fit into the owner's memory share. Reports a rejection if not. Unlike `admits`, this does not
+   * check the table share, so it suits state that is not stored yet.
    */
   admitsHeld({ owner }: Asking, bytes: number): boolean {
     if (bytes <= 0 || this.#heldRatio(owner, bytes) <= 1) return true;
@@ -96,8 +96,8 @@ export class GroupQuota {
         Math.max(this.#storedRatio(owner, growth, bytes), this.#heldRatio(owner, bytes)) <= ratioMax
       );
     }
-    // An offset commit may overshoot the offsets quota: that quota rejects a request only if it is already used up. The
-    // usage after adding `bytes` is checked against the assignments quota instead, which is larger.
+    // An offset commit may overshoot the offsets share: that share rejects a request only if it is already used up. The
+    // usage after adding `bytes` is checked against the assignments share instead, which is larger.
     const isFull = growth === "offsets" && this.#storedRatio(owner, growth, 0) >= ratioMax;
     return !isFull && this.#storedRatio(owner, "assignments", bytes) <= ratioMax;
   }
@@ -105,7 +105,7 @@ export class GroupQuota {
   /**
    * Whether the requesting client should become the owner of a group of size `bytes`.
    *
-   * Once the owner has used `NON_OWNER_RATIO_MAX` of its quota, other clients cannot add offsets to the group unless
+   * Once the owner has used `NON_OWNER_RATIO_MAX` of its share, other clients cannot add offsets to the group unless
    * they take it over. The new owner's usage, including this group, must stay below that same ratio. Otherwise two
    * clients could keep taking the group from each other.
    */

@@ -2,7 +2,7 @@ import { shareOfFree } from "../limits.ts";
 import { UsageBySubject } from "./usage-by-subject.ts";
 
 /**
- * The fraction of its fair share of a resource that a subject (client identity) uses. Above 1, it is over quota.
+ * The fraction of its fair share of a resource that a subject (client identity) uses. Above 1, it exceeds its share.
  *
  * `capacity` is the amount not used by other subjects. A subject may use up to `part` times the amount that remains
  * free, so its share is exhausted when `used = part × (capacity − used)`. The heaviest user is therefore rejected
@@ -29,7 +29,7 @@ export function usedRatio(
 }
 
 /** Tracks the usage of a limited resource, and limits each client (subject) to a fair share (see `shareRatio`). */
-export class Quota extends UsageBySubject {
+export class Shares extends UsageBySubject {
   readonly max: number;
   readonly #part: number;
 
