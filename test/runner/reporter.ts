@@ -54,8 +54,8 @@ function isMarkOfFile(name: string): boolean {
 }
 
 /**
- * Undefined for results that do not count: suites, and parents of failed tests that were already
- * counted.
+ * Undefined for results whose tests were already counted: suites that ran, and parents of failed tests. A skipped suite
+ * counts, because Node reports none of its tests.
  */
 function tallyLine({ type, data }: Finished, name: string): Omit<TallyLine, "report"> | undefined {
   const durationMs = data.details.duration_ms;
@@ -63,9 +63,9 @@ function tallyLine({ type, data }: Finished, name: string): Omit<TallyLine, "rep
     const { failureType } = data.details.error as { failureType?: string };
     return failureType === "subtestsFailed" ? undefined : { outcome: "failed", name, durationMs };
   }
-  if (data.details.type === "suite" || data.skip === NOT_SELECTED) return undefined;
+  if (data.skip === NOT_SELECTED) return undefined;
   if (data.skip === undefined || data.skip === false) {
-    return { outcome: "passed", name, durationMs };
+    return data.details.type === "suite" ? undefined : { outcome: "passed", name, durationMs };
   }
   return { outcome: "skipped", name, durationMs, reason: String(data.skip) };
 }

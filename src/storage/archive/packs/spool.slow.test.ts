@@ -8,6 +8,7 @@ import { after, describe, test, type TestContext } from "node:test";
 import { Server } from "../../../../test/archive/log-program.ts";
 import { ORDERS, orders } from "../../../../test/archive/writer-rig.ts";
 import { pretendFuseSpace } from "../../../../test/support/fuse-space.ts";
+import { skipUnless } from "../../../../test/support/require.ts";
 import { root } from "../../../../test/support/root.ts";
 import * as limits from "../limits.ts";
 import { verifyArchive } from "../restore/verify.ts";
@@ -36,7 +37,9 @@ async function watchWrites(t: TestContext) {
   };
 }
 
-describe("a pack spool", { skip: statfsSync(folder).type === TMPFS }, () => {
+const needsDisk = skipUnless(statfsSync(folder).type !== TMPFS, "a checkout outside a tmpfs");
+
+describe("a pack spool", needsDisk, () => {
   const content = randomBytes(3_000_000);
   const fill = async (spool: PackSpool): Promise<PackSpool> => {
     for (let at = 0; at < content.length; at += 700_001) {

@@ -17,6 +17,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { needsFileModes } from "../../../../test/support/capabilities.ts";
+import { MISSING } from "../../../../test/support/require.ts";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import type { CrashOptions } from "../../../../sim/disk/index.ts";
 import { ProglogError, seededRandom } from "#base";
@@ -254,7 +255,7 @@ test("a read-only directory is named in the error, new or not", async (t) => {
     try {
       await run("unshare", ["-rm", "sh", "-c", script, path, "true"]);
     } catch {
-      t.skip("mount namespaces are not available");
+      t.skip(`${MISSING}mount namespaces`);
       return;
     }
     assert.match(await open(), /^CONFIGURATION .*\/data cannot be used: .*read-only/);
