@@ -7,6 +7,8 @@
  *     npm test -- --name "torn tail"      only tests whose name matches this regular expression
  *     npm test -- --tier portable         the tests for Windows and macOS: the packed file, and storage on real files
  *     npm test -- --list                  lists the files without running them
+ *     npm test -- --seed 7                the seed of the property tests; by default 1, and in the deep and
+ *                                         system tiers a number from the commit's hash
  *     npm test -- --verbose               prints a line for each test, and the slowest at the end
  *     npm test -- --workers 1             the number of processes; by default, a spare one uses idle CPU time
  *     npm test -- --patience 10           seconds without a finished test after which a process is ended;
@@ -20,157 +22,22 @@
  * open.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readdirSync } from "node:fs";
-import { availableParallelism, tmpdir } from "node:os";
+import { mkdtempSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { parseArgs } from "node:util";
 
 import { untilCpuIsIdle } from "./runner/idle-cpu.ts";
 import { Progress } from "./runner/progress.ts";
 import { runFiles, type RunOptions } from "./runner/run-files.ts";
+import { FIXED_SEED, parseSeed, seedOfCommit } from "./runner/seed.ts";
 import { emptyTally, type Tally, type TallyLine } from "./runner/tally.ts";
+import { findFiles, TIERS, type Tier } from "./runner/tiers.ts";
 import { MISSING } from "./support/require.ts";
 
-interface Tier {
-  readonly files: RegExp;
-  /** Those of them that run only if a part of their path is given. */
-  readonly onlyIfNamed?: RegExp;
-  readonly workers: number;
-  /** One more process starts files while the CPU is idle, from this end of the queue. */
-  readonly spare?: "front" | "back" | undefined;
-  readonly filesPerProcess: number;
-  /** The slowest files, which start first so that they do not delay the end. */
-  readonly first: readonly string[];
-  /** Files that need all processors. They run one at a time, after the others. */
-  readonly alone?: RegExp;
-  readonly silentMsMax: number;
-  /** Whether tests run the files in `dist/`. */
-  readonly needsBuild: boolean;
-}
-
-/** The files that use real files or sockets, and need nothing of Linux. They run in the other tiers too. */
-const PORTABLE = [
-  "test/package/portable",
-  "sim/disk/conformance",
-  "src/storage/log/disk/(real-disk|windows-disk|file-pool)",
-  "src/storage/log/directory/data-directory",
-  "src/storage/archive/stores/(directory-store|tar|copied-head)",
-  "src/clients/embedded/(open-log|reclaim|retention)",
-  "test/log/(format-1|cold-directory)",
-];
-
-const TIERS: Readonly<Record<string, Tier>> = {
-  unit: {
-    files: /(?<!\.deep)\.test\.ts$/,
-    onlyIfNamed: /\.slow\./,
-    // One more than there are processors, because many tests wait.
-    workers: availableParallelism() + 1,
-    spare: "front",
-    filesPerProcess: Infinity,
-    first: ["sim/sim", "/kafkajs.", "test/cluster/", "test/access/", "test/replica/"],
-    silentMsMax: 300_000,
-    needsBuild: false,
-  },
-  deep: {
-    files: /\.(slow|deep)\.test\.ts$/,
-    workers: availableParallelism() + 1,
-    spare: "front",
-    filesPerProcess: Infinity,
-    first: [
-      "sim/bugs/",
-      "sim/command",
-      "sim/storms",
-      "test/log/",
-      "/readme.",
-      "test/package/package",
-      "/release.",
-    ],
-    silentMsMax: 300_000,
-    needsBuild: true,
-  },
-  portable: {
-    files: new RegExp(`^(${PORTABLE.join("|")}).*\\.test\\.ts$`),
-    workers: availableParallelism(),
-    filesPerProcess: Infinity,
-    first: ["test/package/"],
-    silentMsMax: 300_000,
-    // `npm pack` builds.
-    needsBuild: false,
-  },
-  // Each test has its own ports, folders, networks and file systems.
-  system: {
-    files: /\.system\.ts$/,
-    workers: availableParallelism() + 1,
-    // The files at the front run for minutes, long after the idle period has ended.
-    spare: "back",
-    filesPerProcess: 1,
-    first: [
-      "/image.",
-      "/procedures.",
-      "/nodes.",
-      "/package.system",
-      "/kafka-tools.",
-      "/runners.",
-      "/console.system",
-      "/upgrade",
-      "/fresh-clone.",
-      "/runtimes.",
-      "/examples.",
-      "/memory-kafka.",
-      "/fsync.",
-      "/kafka-groups.",
-      "/partitions.",
-      "/attacks.",
-      "/inflate.",
-      "/cluster.system",
-      "/disk-full-cluster.",
-    ],
-    // The regular client of `memory` has one attempt, and loses its connection if the server gets too little processor time.
-    alone: /\/(chaos|memory)\./,
-    // Building the image can take ten minutes beside other tests.
-    silentMsMax: 1_200_000,
-    needsBuild: true,
-  },
-};
-
-/** Tests of whole systems first, because they take longer. */
-const FOLDERS = ["test", "sim", "bench", "src"];
 /** The exit code of a program that was ended by Ctrl-C. */
 const INTERRUPTED = 130;
 const SLOWEST_FILES = 20;
-
-function findFiles(
-  root: string,
-  { files, onlyIfNamed, first }: Tier,
-  selectors: readonly string[],
-): string[] {
-  const rank = (name: string): number => {
-    const at = first.findIndex((part) => name.includes(part));
-    return at === -1 ? first.length : at;
-  };
-  return FOLDERS.filter((folder) => existsSync(join(root, folder)))
-    .flatMap((folder) =>
-      readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map((name) =>
-        join(folder, name).replaceAll(sep, "/"),
-      ),
-    )
-    .filter((name) => files.test(name) && !name.includes("node_modules"))
-    .filter((name) => selectors.length > 0 || onlyIfNamed?.test(name) !== true)
-    .filter((name) => selectors.length === 0 || selectors.some((part) => name.includes(part)))
-    .sort((a, b) => rank(a) - rank(b) || byDepth(a, b));
-}
-
-/**
- * Files in subfolders of `test/`, which take longest, before those directly in it; otherwise by
- * name.
- */
-function byDepth(a: string, b: string): number {
-  const rank = (name: string): number => {
-    const folder = FOLDERS.indexOf(name.split("/")[0] ?? "");
-    return folder === 0 && dirname(name) === "test" ? 0.5 : folder;
-  };
-  return rank(a) - rank(b) || (a < b ? -1 : 1);
-}
 
 async function runAll(
   files: readonly string[],
@@ -195,12 +62,16 @@ async function runAll(
   return tally;
 }
 
-function printSummary(tally: Tally, filesCount: number, seconds: number, isVerbose: boolean): void {
+function printSummary(tally: Tally, filesCount: number, seconds: number, given: Arguments): void {
+  const { tier, seed, isVerbose } = given;
   const lines = [...slowestFiles(tally), ...skippedByReason(tally.skipped)];
   for (const name of tally.failed) lines.push(`failed: ${name}`);
+  if (tally.failedFiles.size > 0) {
+    lines.push(`repeat: ${tier.command} ${[...tally.failedFiles].join(" ")} --seed ${seed}`);
+  }
   const slowest = tally.slowest.map((line) => `${seconds1(line.durationMs)} ${line.name}`);
   if (isVerbose) lines.push(`slowest: ${slowest.join("\n         ")}`);
-  lines.push(`${filesCount} files, Node ${process.version}, ${seconds.toFixed(1)} s`);
+  lines.push(`${filesCount} files, Node ${process.version}, seed ${seed}, ${seconds.toFixed(1)} s`);
   lines.push(`${tally.passed} passed, ${tally.failed.length} failed`);
   process.stdout.write(`${lines.join("\n")}\n`);
 }
@@ -243,6 +114,7 @@ interface Arguments {
   readonly selectors: readonly string[];
   readonly excluded: readonly string[];
   readonly namePattern: string | undefined;
+  readonly seed: number;
   readonly debugTelemetry: boolean;
   readonly list: boolean;
   readonly isVerbose: boolean;
@@ -279,6 +151,7 @@ function readArguments(): Arguments {
       tier: { type: "string", default: "unit" },
       exclude: { type: "string", multiple: true, default: [] },
       name: { type: "string" },
+      seed: { type: "string" },
       list: { type: "boolean", default: false },
       verbose: { type: "boolean", default: false },
       workers: { type: "string" },
@@ -287,27 +160,32 @@ function readArguments(): Arguments {
       root: { type: "string", default: dirname(import.meta.dirname) },
     },
   });
-  const tier = TIERS[values.tier];
+  const tiers: Readonly<Record<string, Tier>> = TIERS;
+  const tier = tiers[values.tier];
   if (tier === undefined) refuse(`no tier "${values.tier}": ${Object.keys(TIERS).join(", ")}`);
   const patienceMs = Number(values.patience) * 1_000;
   const workers = Number(values.workers);
+  const root = resolve(values.root);
+  const defaultSeed = tier.seedFollowsCommit ? seedOfCommit(root) : FIXED_SEED;
+  const seed = values.seed === undefined ? defaultSeed : parseSeed(values.seed);
+  if (seed === undefined) refuse(`--seed must be a 32-bit integer, not "${values.seed}"`);
   return {
     tier: workers > 0 ? { ...tier, workers, spare: undefined } : tier,
-    selectors: positionals.length > 0 ? positionals : callersFolder(resolve(values.root)),
+    selectors: positionals.length > 0 ? positionals : callersFolder(root),
     excluded: values.exclude,
     debugTelemetry: values["debug-telemetry"],
     namePattern: values.name,
+    seed,
     list: values.list,
     isVerbose: values.verbose,
     silentMsMax: patienceMs > 0 ? patienceMs : tier.silentMsMax,
-    root: resolve(values.root),
+    root,
   };
 }
 
 async function main(): Promise<number> {
   const given = readArguments();
-  const { tier, selectors, list, namePattern, silentMsMax, root } = given;
-  const { debugTelemetry, excluded, isVerbose } = given;
+  const { tier, selectors, list, namePattern, root, debugTelemetry, excluded } = given;
   const files = findFiles(root, tier, selectors).filter(
     (name) => !excluded.some((part) => name.includes(part)),
   );
@@ -327,7 +205,7 @@ async function main(): Promise<number> {
   const { filesPerProcess } = tier;
   const { signal } = interrupted;
   const progress = new Progress(files.length);
-  const options = { namePattern, silentMsMax, root, filesPerProcess, signal, progress, isVerbose };
+  const options = { ...given, filesPerProcess, signal, progress };
   const tally = await runAll(files, tier, options);
   if (signal.aborted) return INTERRUPTED;
   if (tally.passed + tally.failed.length + tally.skipped.length === 0) {
@@ -339,7 +217,7 @@ async function main(): Promise<number> {
     tally.failed.push(...missing.map(told));
   }
   progress.clear();
-  printSummary(tally, files.length, (performance.now() - started) / 1_000, isVerbose);
+  printSummary(tally, files.length, (performance.now() - started) / 1_000, given);
   if (telemetry !== undefined) process.stdout.write(`metrics and traces: ${telemetry}\n`);
   return tally.failed.length === 0 ? 0 : 1;
 }

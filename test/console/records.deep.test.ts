@@ -26,7 +26,7 @@ test("the members of JSON are found at every level", () => {
     const text = ` ${JSON.stringify(value, null, indent)}\n`;
     assert.equal(rebuilt(text, rootOf(text) as Range), JSON.stringify(value));
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property);
   assert.deepEqual(["", "1", '{"a":', "[1,]"].map(rootOf), new Array(4).fill(undefined));
 });
 

@@ -14,6 +14,8 @@ export interface RunOptions {
   readonly filesPerProcess: number;
   /** A regular expression for the names of the tests to run. */
   readonly namePattern: string | undefined;
+  /** The seed of the property tests. */
+  readonly seed: number;
   /** If no test finishes for this time, the process counts as hung. */
   readonly silentMsMax: number;
   /** The checkout of the files, which is also the working directory. */
@@ -67,6 +69,7 @@ async function runProcess(
   const trouble = run.ended(how);
   if (trouble === undefined || options.signal.aborted) return;
   tally.failed.push(trouble);
+  tally.failedFiles.add(run.file);
   options.progress.print(`✖ ${trouble}\n`);
 }
 
@@ -145,6 +148,11 @@ class Run {
     child.stdio[FILES_FD]?.on("error", () => undefined);
   }
 
+  /** The file that is running, or that ran last. */
+  get file(): string {
+    return this.#file;
+  }
+
   /**
    * Called when the process has ended. Returns undefined if it reported all results, otherwise the
    * problem.
@@ -178,7 +186,10 @@ class Run {
     }
     if (!this.#isWaiting) this.#restartWatchdog();
     this.#last = `"${line.name}"`;
-    if (line.outcome === "failed") this.#failed++;
+    if (line.outcome === "failed") {
+      this.#failed++;
+      this.#tally.failedFiles.add(this.#file);
+    }
     addToTally(this.#tally, line);
     const { progress, isVerbose } = this.#options;
     if (isVerbose || line.outcome === "failed") progress.print(line.report);
@@ -219,7 +230,8 @@ class Run {
     this.#options.progress.beginFile();
     this.#file = file;
     this.#fileStartedAtMs = performance.now();
-    const next: FileToRun = { path: file, timeoutMs: timeoutMsOf(file, this.#options) };
+    const { seed } = this.#options;
+    const next: FileToRun = { path: file, timeoutMs: timeoutMsOf(file, this.#options), seed };
     answer.write(`${JSON.stringify(next)}\n`);
   }
 }

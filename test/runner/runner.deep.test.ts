@@ -7,7 +7,9 @@ import { connect, createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
+import fc from "fast-check";
 
+import { makeRepository } from "../support/repository.ts";
 import { root } from "../support/root.ts";
 import { TEST_PORT_MIN } from "./port-guard.ts";
 
@@ -210,6 +212,45 @@ describe("a test with a missing requirement", () => {
     const files = { "src/a.test.ts": PASSES, "src/b.test.ts": needy };
     const { code, lastLine } = runAll(t, files, [], { PROGLOG_REQUIRE_ALL: "1" });
     assert.deepEqual({ code, lastLine }, { code: 1, lastLine: "1 passed, 1 failed" });
+  });
+
+  test("also fails if its whole suite is skipped", (t) => {
+    const suite = `import { skipUnless } from ${helper};
+      describe("suite", skipUnless(false, "the moon"), () => { ${PASSES} });`;
+    const files = { "src/a.test.ts": PASSES, "src/b.test.ts": suite };
+    const { code, out } = runAll(t, files, [], { PROGLOG_REQUIRE_ALL: "1" });
+    assert.match(out, /^failed: suite \(MISSING: the moon\)$/m);
+    assert.equal(code, 1);
+  });
+});
+
+describe("the seed of property tests", () => {
+  const draws = `import fc from "fast-check";
+    const drawn = fc.sample(fc.nat(), 5);
+    test("x", () => console.log("drawn", drawn.join()));`;
+  const files = { "src/a.test.ts": draws, "src/a.deep.test.ts": draws };
+  const drawnIn = ({ out }: Outcome) => /^drawn (.+)$/m.exec(out)?.[1];
+  const drawnWith = (seed: number) => fc.sample(fc.nat(), { numRuns: 5, seed }).join();
+
+  test("is fixed in the quick tier, and can be given", (t) => {
+    assert.equal(drawnIn(runAll(t, files)), drawnWith(1));
+    assert.equal(drawnIn(runAll(t, files, ["--seed", "7"])), drawnWith(7));
+    assert.equal(runAll(t, files, ["--seed", "seven"]).code, 2);
+  });
+
+  test("comes from the commit in the deep tier", (t) => {
+    const { folder, git, commit } = makeRepository(t);
+    commit({});
+    const seed = Number.parseInt(git("rev-parse", "HEAD").slice(0, 7), 16);
+    const outcome = runAll(t, files, ["--tier", "deep"], { GIT_DIR: join(folder, ".git") });
+    assert.equal(drawnIn(outcome), drawnWith(seed));
+  });
+
+  test("is printed with the files that have failed or crashed", (t) => {
+    const exits = 'test("x", () => process.exit(0));';
+    const mixed = { "src/a.test.ts": FAILS, "src/b.test.ts": PASSES, "src/c.test.ts": exits };
+    const { out } = runAll(t, mixed, ["--seed", "7", "--workers", "1"]);
+    assert.match(out, /^repeat: npm test -- src\/a\.test\.ts src\/c\.test\.ts --seed 7$/m);
   });
 });
 

@@ -30,6 +30,8 @@ export interface Tally {
   passed: number;
   /** The names of failed tests. */
   readonly failed: string[];
+  /** The files that were running when a failure was reported. */
+  readonly failedFiles: Set<string>;
   readonly skipped: TallyLine[];
   readonly slowest: TallyLine[];
   /** The time from the start of each file to its end, by path. */
@@ -37,7 +39,14 @@ export interface Tally {
 }
 
 export function emptyTally(): Tally {
-  return { passed: 0, failed: [], skipped: [], slowest: [], fileDurationsMs: new Map() };
+  return {
+    passed: 0,
+    failed: [],
+    failedFiles: new Set(),
+    skipped: [],
+    slowest: [],
+    fileDurationsMs: new Map(),
+  };
 }
 
 const SLOWEST_SHOWN = 5;
@@ -66,4 +75,6 @@ export function addToTally(tally: Tally, line: TallyLine): void {
 export interface FileToRun {
   readonly path: string;
   readonly timeoutMs: number;
+  /** The seed of the file's property tests. */
+  readonly seed: number;
 }

@@ -4,6 +4,7 @@ import { afterEach, test } from "node:test";
 import { setImmediate, setTimeout as pause } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
+import fc from "fast-check";
 
 import { guardPorts } from "./port-guard.ts";
 import { MARKS_OF_FILE } from "./reporter.ts";
@@ -32,6 +33,7 @@ async function runFiles(): Promise<void> {
   for (let file = await nextFile(); file !== undefined; file = await nextFile()) {
     beginFile();
     setTimeoutMs(file.timeoutMs);
+    fc.configureGlobal({ seed: file.seed });
     await load(file.path);
     // Node runs tests in the order of their creation.
     await test(END, () => undefined);

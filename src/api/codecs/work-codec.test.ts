@@ -15,7 +15,7 @@ import {
 import * as api from "./index.ts";
 import * as baseLimits from "../../base/limits.ts";
 
-const RUNS = { numRuns: 60, seed: 44 };
+const RUNS = { numRuns: 60 };
 const OUTCOMES = ["done", "fail", "reject", "release", "extend"] as const;
 const INVALID = { code: "INVALID_ARGUMENT" };
 

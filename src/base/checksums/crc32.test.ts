@@ -1,11 +1,15 @@
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
+import fc from "fast-check";
 import { seededRandom } from "../index.ts";
 import { CRC32_FOLD_BYTES_MIN, crc32Concat, shortCrc32, withFolding } from "./crc32.ts";
 import { crc32c } from "./crc32c.ts";
 import { FOLD_BYTES_MAX } from "./fold.ts";
+
+function randomBytes(length: number): Uint8Array {
+  return Uint8Array.from(fc.sample(fc.noBias(fc.nat(255)), length));
+}
 
 test("the checksums of two parts give that of both, and the reverse", () => {
   const first = randomBytes(44);

@@ -122,5 +122,5 @@ test("each connection's items stay in order, and `peek` names the item that `shi
     for (let left = queue.length; left > 0; left--) take();
     assert.deepEqual(expected, []);
   });
-  fc.assert(property, { seed: 1, numRuns: 50 });
+  fc.assert(property, { numRuns: 50 });
 });

@@ -5,6 +5,7 @@ import { randomBytes } from "node:crypto";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
+import fc from "fast-check";
 import { needsIpv6, needsLoopbackRange } from "../../../test/support/capabilities.ts";
 import { startMember, statuses, until } from "../../../test/support/memberships.ts";
 import type { RunningMember } from "../../../test/support/memberships.ts";
@@ -340,7 +341,8 @@ describe("membership", () => {
     const noise = createSocket("udp4");
     const send = (bytes: Uint8Array): Promise<void> =>
       new Promise((resolve) => noise.send(bytes, one.port, "127.0.0.1", () => resolve()));
-    for (let i = 0; i < 200; i++) await send(randomBytes(1 + (i % 100)));
+    const packets = fc.uint8Array({ minLength: 1, maxLength: 100, size: "max" });
+    for (const packet of fc.sample(packets, 200)) await send(packet);
     await send(Buffer.alloc(60_000, 0x81));
     const started = Date.now();
     const received = (): number => observer.counts.get("gossip_packets_received_total") ?? 0;

@@ -96,7 +96,7 @@ describe("an object with long lists", () => {
         assert.deepEqual(whole(await parse(changed)), expected);
         accepted += 1;
       }),
-      { seed: 1, numRuns: RUNS },
+      { numRuns: RUNS },
     );
     assert.ok(accepted > RUNS / 5 && accepted < RUNS, `${accepted} of ${RUNS} accepted`);
   });

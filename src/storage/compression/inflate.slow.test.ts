@@ -138,7 +138,6 @@ test("the lz4 encoder writes what the decoder reads", () => {
       const decoded = inflateBounded(encodeLz4(bytes), BYTES_MAX, BATCH_CODEC.lz4);
       assert.deepEqual(Buffer.from(decoded), bytes);
     }),
-    { seed: 1 },
   );
   assert.ok(encodeLz4(SAMPLE).length < SAMPLE.length / 8);
 });

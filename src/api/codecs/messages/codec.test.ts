@@ -70,7 +70,7 @@ test("each message passes through the codec unchanged, with generated code and w
         assert.deepEqual(toJson(schema, fromBinary(schema, again)), toJson(schema, sent));
       }
     });
-    fc.assert(property, { numRuns: 8, seed: 79 });
+    fc.assert(property, { numRuns: 8 });
   }
 });
 

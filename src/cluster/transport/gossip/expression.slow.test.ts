@@ -90,7 +90,7 @@ describe("expressions of query filters", () => {
         assert.equal(matchesExpression(pattern, value), new RegExp(pattern).test(value));
       },
     );
-    fc.assert(check, { numRuns: 5_000, seed: 1 });
+    fc.assert(check, { numRuns: 5_000 });
   });
 });
 
@@ -121,7 +121,7 @@ describe("the work for an expression is limited", () => {
   test("the program is limited for random expressions", (t) => {
     const compile = t.mock.method(RE2JS, "compile");
     const counts = ["", "*", "+", "?", "{2}", "{40}", "{0,90}", "{700}", "{1,}", "{0}"];
-    const expressions = fc.sample(nested(counts), { numRuns: 2_000, seed: 2 });
+    const expressions = fc.sample(nested(counts), { numRuns: 2_000 });
     const accepted = expressions.filter((each) => compileExpression(each) !== undefined);
     assert.ok(accepted.length > 500, `${accepted.length} expressions were within the limits`);
     for (const { result, arguments: given } of compile.mock.calls) {

@@ -208,11 +208,12 @@ describe("the format of messages between replicas", () => {
     }
   });
 
+  const cut = fc.tuple(fc.nat(), fc.nat(255), fc.nat(3));
+  const messageWithCuts = fc.tuple(peerMessage, fc.array(cut, { minLength: 5, maxLength: 5 }));
+
   test("10,000 modified frames cause no crash, and none passes the checksum", () => {
     const outcomes = { decoded: 0, refused: 0 };
-    const messages = fc.sample(peerMessage, { numRuns: 2_000, seed: 6 });
-    const cuts = fc.sample(fc.tuple(fc.nat(), fc.nat(255), fc.nat(3)), { numRuns: 5, seed: 7 });
-    for (const message of messages) {
+    for (const [message, cuts] of fc.sample(messageWithCuts, 2_000)) {
       const bytes = bytesOf(message);
       for (const [position, value, manner] of cuts) {
         const changed = mutate(bytes, position, value, manner);
@@ -231,9 +232,7 @@ describe("the format of messages between replicas", () => {
 
   test("10,000 modified bodies with a valid checksum are decoded or refused", () => {
     const outcomes = { decoded: 0, refused: 0 };
-    const messages = fc.sample(peerMessage, { numRuns: 2_000, seed: 8 });
-    const cuts = fc.sample(fc.tuple(fc.nat(), fc.nat(255), fc.nat(3)), { numRuns: 5, seed: 9 });
-    for (const message of messages) {
+    for (const [message, cuts] of fc.sample(messageWithCuts, 2_000)) {
       const body = bytesOf(message).subarray(FRAME_HEAD_BYTES);
       for (const [position, value, manner] of cuts) {
         const changed = mutate(body, position % 120, value, manner);

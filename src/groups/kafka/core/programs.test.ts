@@ -205,5 +205,5 @@ test("random programs", () => {
     }
     run.end();
   });
-  fc.assert(property, { numRuns: 100, seed: 1 });
+  fc.assert(property, { numRuns: 100 });
 });

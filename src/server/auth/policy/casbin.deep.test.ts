@@ -376,7 +376,7 @@ describe("policies and Casbin", () => {
           await compare(model, `${policy.join("\n")}\n${chain}`);
         },
       ),
-      { numRuns: 50, seed: 1 },
+      { numRuns: 50 },
     );
   });
 
@@ -410,7 +410,7 @@ describe("policies and Casbin", () => {
           await compare(model, `${text}\n${roles}`);
         },
       ),
-      { numRuns: 150, seed: 1 },
+      { numRuns: 150 },
     );
   });
 });

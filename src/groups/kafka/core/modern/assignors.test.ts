@@ -49,7 +49,7 @@ test("each partition gets one subscriber, uniform is balanced, and a result is s
       assert.deepEqual(assign(name, assignments, topics), assignments);
     },
   );
-  fc.assert(property, { seed: 848, numRuns: 200 });
+  fc.assert(property, { numRuns: 200 });
 });
 
 test("uniform moves only what a new member gets", () => {
