@@ -11,7 +11,7 @@ import * as limits from "./limits.ts";
 /** Classifies a thread pool call for scheduling. Calls with the same kind and name form a *flow*. */
 export interface IoFlow {
   /**
-   * Selects the call's queue (see `LANES`). Use `write` for any call that appends must wait for: it is never queued.
+   * Selects the call's queue (see `QUEUES`). Use `write` for any call that appends must wait for: it is never queued.
    * `metadata` is for reading a small file, and `lookup` for reading a few records.
    */
   readonly kind:
@@ -35,43 +35,44 @@ export interface IoFlow {
 export type AcquireThread = (flow: IoFlow, start: (release: () => void) => void) => void;
 
 type Resource = "disk" | "cpu" | "dns" | "archive";
-type LaneName = Exclude<IoFlow["kind"], "write"> | "replay";
+type QueueName = Exclude<IoFlow["kind"], "write"> | "replay";
 
 /**
- * A *lane* is the queue for one kind of call. Lanes with waiting calls get threads in proportion to their weights
+ * Each kind of call has its own queue. Queues with waiting calls get threads in proportion to their weights
  * (stride scheduling), so none starves. `replay` takes the calls of clients that read heavily while the pool is busy.
  */
-const LANES: Readonly<Record<LaneName, { readonly resource: Resource; readonly weight: number }>> =
-  {
-    compute: { resource: "cpu", weight: 32 },
-    "catch-up": { resource: "disk", weight: 32 },
-    dns: { resource: "dns", weight: 32 },
-    metadata: { resource: "disk", weight: 8 },
-    lookup: { resource: "disk", weight: 8 },
-    client: { resource: "disk", weight: 8 },
-    replay: { resource: "disk", weight: 2 },
-    archive: { resource: "archive", weight: 2 },
-    background: { resource: "disk", weight: 1 },
-  };
+const QUEUES: Readonly<
+  Record<QueueName, { readonly resource: Resource; readonly weight: number }>
+> = {
+  compute: { resource: "cpu", weight: 32 },
+  "catch-up": { resource: "disk", weight: 32 },
+  dns: { resource: "dns", weight: 32 },
+  metadata: { resource: "disk", weight: 8 },
+  lookup: { resource: "disk", weight: 8 },
+  client: { resource: "disk", weight: 8 },
+  replay: { resource: "disk", weight: 2 },
+  archive: { resource: "archive", weight: 2 },
+  background: { resource: "disk", weight: 1 },
+};
 
 /**
  * The queues whose calls may borrow the write thread while an operation such as a log truncation blocks appends. That
  * operation's reads use these queues. See `lendWriteThread`.
  */
-const EDIT_LANES: readonly string[] = ["catch-up", "metadata", "background"];
+const EDIT_QUEUES: readonly string[] = ["catch-up", "metadata", "background"];
 
-interface Lane {
+interface CallQueue {
   readonly name: string;
   readonly resource: Resource;
   readonly weight: number;
   readonly waiting: RoundRobinQueue<Parameters<AcquireThread>[1]>;
-  /** The lane's virtual time. The eligible lane with the lowest value runs next, and each call adds `1 / weight`. */
+  /** The queue's virtual time. The eligible queue with the lowest value runs next, and each call adds `1 / weight`. */
   dueAt: number;
 }
 
 export class IoScheduler {
   readonly #clock: Pick<Clock, "monotonic">;
-  readonly #lanes = new Map<string, Lane>();
+  readonly #queues = new Map<string, CallQueue>();
   readonly #running: Record<Resource, number> = { disk: 0, cpu: 0, dns: 0, archive: 0 };
   /** For each `client` flow, by name: how many of its recent calls had to wait for a thread. */
   readonly #recentCalls = new Map<string, number>();
@@ -89,8 +90,8 @@ export class IoScheduler {
       1,
       poolThreads - (poolThreads < limits.twoWriteThreadsFrom ? 1 : 2),
     );
-    for (const [name, lane] of Object.entries(LANES)) {
-      this.#lanes.set(name, { ...lane, name, waiting: new RoundRobinQueue(), dueAt: 0 });
+    for (const [name, queue] of Object.entries(QUEUES)) {
+      this.#queues.set(name, { ...queue, name, waiting: new RoundRobinQueue(), dueAt: 0 });
     }
   }
 
@@ -99,18 +100,18 @@ export class IoScheduler {
       start(() => undefined);
       return;
     }
-    const { resource } = LANES[kind];
+    const { resource } = QUEUES[kind];
     const nowMs = this.#clock.monotonic();
     if (resource === "cpu") this.#computedAtMs = nowMs;
     const isReplay =
       kind === "client" &&
       !this.#mayStart(resource, nowMs) &&
       this.#count(name) > limits.shortFlowCallsMax;
-    const lane = this.#lanes.get(isReplay ? "replay" : kind) as Lane;
-    // Advance an idle lane to the current virtual time. Otherwise its old `dueAt` would put it ahead of lanes that have
-    // been waiting.
-    if (lane.waiting.length === 0) lane.dueAt = Math.max(lane.dueAt, this.#virtualTime);
-    lane.waiting.push(name, start);
+    const queue = this.#queues.get(isReplay ? "replay" : kind) as CallQueue;
+    // Advance an idle queue to the current virtual time. Otherwise its old `dueAt` would put it ahead of queues that
+    // have been waiting.
+    if (queue.waiting.length === 0) queue.dueAt = Math.max(queue.dueAt, this.#virtualTime);
+    queue.waiting.push(name, start);
     this.#dispatch(nowMs);
   };
 
@@ -128,37 +129,41 @@ export class IoScheduler {
   }
 
   #dispatch(nowMs: number): void {
-    const mayStart = ({ resource }: Lane): boolean => this.#mayStart(resource, nowMs);
-    for (let lane = this.#nextLane(mayStart); lane !== undefined; lane = this.#nextLane(mayStart)) {
-      const { resource } = lane;
+    const mayStart = ({ resource }: CallQueue): boolean => this.#mayStart(resource, nowMs);
+    for (
+      let queue = this.#nextQueue(mayStart);
+      queue !== undefined;
+      queue = this.#nextQueue(mayStart)
+    ) {
+      const { resource } = queue;
       this.#freeThreads--;
       this.#running[resource]++;
-      this.#startNext(lane, () => {
+      this.#startNext(queue, () => {
         this.#freeThreads++;
         this.#running[resource]--;
       });
     }
     if (this.#lenders === 0 || this.#isLentThreadBusy) return;
-    const borrower = this.#nextLane(({ name }) => EDIT_LANES.includes(name));
+    const borrower = this.#nextQueue(({ name }) => EDIT_QUEUES.includes(name));
     if (borrower === undefined) return;
     this.#isLentThreadBusy = true;
     this.#startNext(borrower, () => (this.#isLentThreadBusy = false));
   }
 
-  #startNext(lane: Lane, onEnded: () => void): void {
-    this.#virtualTime = Math.max(this.#virtualTime, lane.dueAt);
-    lane.dueAt = this.#virtualTime + 1 / lane.weight;
-    lane.waiting.shift()?.(() => {
+  #startNext(queue: CallQueue, onEnded: () => void): void {
+    this.#virtualTime = Math.max(this.#virtualTime, queue.dueAt);
+    queue.dueAt = this.#virtualTime + 1 / queue.weight;
+    queue.waiting.shift()?.(() => {
       onEnded();
       this.#dispatch(this.#clock.monotonic());
     });
   }
 
-  #nextLane(isEligible: (lane: Lane) => boolean): Lane | undefined {
-    let next: Lane | undefined;
-    for (const lane of this.#lanes.values()) {
-      const isEarlier = lane.waiting.length > 0 && lane.dueAt < (next?.dueAt ?? Infinity);
-      if (isEarlier && isEligible(lane)) next = lane;
+  #nextQueue(isEligible: (queue: CallQueue) => boolean): CallQueue | undefined {
+    let next: CallQueue | undefined;
+    for (const queue of this.#queues.values()) {
+      const isEarlier = queue.waiting.length > 0 && queue.dueAt < (next?.dueAt ?? Infinity);
+      if (isEarlier && isEligible(queue)) next = queue;
     }
     return next;
   }

@@ -2,9 +2,11 @@ import { Deque } from "../deque.ts";
 import { RoundRobinQueue } from "./round-robin-queue.ts";
 import { nameAt, type Sender, SENDER_LEVELS } from "./sender.ts";
 
-/** The cost with which a newcomer may pass through each express lane, from the first lane to the last. */
-const LANE_COSTS_MAX = [1 / 8, 1] as const;
-/** Each quantum that is served behind an express lane lets that lane pass with this many quanta, up to `CREDIT_MAX`. */
+/** The cost with which a newcomer may pass through each express queue, from the first to the last. */
+const EXPRESS_COSTS_MAX = [1 / 8, 1] as const;
+/**
+ * Each quantum that is served behind an express queue lets that queue pass with this many quanta, up to `CREDIT_MAX`.
+ */
 const CREDIT_PER_QUANTUM = 1 / 4;
 const CREDIT_MAX = 2;
 /** The most empty lines that each level keeps for reuse. */
@@ -18,8 +20,8 @@ const SPARE_LINES_MAX = 128;
  * Each level is a `RoundRobinQueue`, so a turn is one quantum of cost. A small item would still wait for one turn of
  * each busy sibling, and a single item can be many quanta. A *newcomer*, which had nothing queued, may therefore pass
  * its siblings with its first quantum, like a sparse flow in RFC 8290. Large writers that send in bursts are newcomers
- * too, so there are two *express lanes*: the first one is only for a small fraction of a quantum. A lane needs credit,
- * which is earned only behind it, so it cannot starve the others.
+ * too, so there are two *express queues*: the first one is only for a small fraction of a quantum. Such a queue needs
+ * credit, which is earned only behind it, so it cannot starve the others.
  *
  * `push` and `unshift` can change which item is next.
  */
@@ -75,19 +77,21 @@ interface Line<T> {
   spent: number;
 }
 
-interface Lane<T> {
+interface ExpressQueue<T> {
   readonly costMax: number;
   readonly lines: Deque<Line<T>>;
   credit: number;
 }
 
-/** The lines of one level that have the same parent. Each line moves through `#lanes`, and then stays in `#rotation`. */
+/**
+ * The lines of one level that have the same parent. Each line moves through `#express`, and then stays in `#rotation`.
+ */
 class Branch<T> {
   length = 0;
   readonly #level: number;
   readonly #costOf: (item: T) => number;
   readonly #lines = new Map<string, Line<T>>();
-  readonly #lanes = LANE_COSTS_MAX.map((costMax): Lane<T> => ({
+  readonly #express = EXPRESS_COSTS_MAX.map((costMax): ExpressQueue<T> => ({
     costMax,
     lines: new Deque(),
     credit: CREDIT_MAX,
@@ -124,10 +128,10 @@ class Branch<T> {
     const cost = this.#costOf(item);
     const isDrained = line.items.length === 0;
     this.length -= 1;
-    const lane = this.#settleCredit(cost);
-    if (lane !== undefined) {
+    const queue = this.#settleCredit(cost);
+    if (queue !== undefined) {
       line.spent += cost;
-      if (isDrained) lane.lines.shift();
+      if (isDrained) queue.lines.shift();
     } else if (isDrained) {
       this.#rotation.shift(cost);
     } else {
@@ -138,7 +142,7 @@ class Branch<T> {
       const spares = this.#spares[this.#level] as Line<T>[];
       if (spares.length < SPARE_LINES_MAX) spares.push(line);
     }
-    if (this.length === 0) for (const each of this.#lanes) each.credit = CREDIT_MAX;
+    if (this.length === 0) for (const each of this.#express) each.credit = CREDIT_MAX;
     return item;
   }
 
@@ -146,17 +150,20 @@ class Branch<T> {
     for (const { items } of this.#lines.values()) yield* items;
   }
 
-  /** Moves lines out of the lanes that they may no longer use. The result is the first line of the first nonempty lane. */
+  /**
+   * Moves lines out of the express queues that they may no longer use. The result is the first line of the first
+   * nonempty one.
+   */
   #next(): Line<T> {
-    for (let at = 0; at < this.#lanes.length; at++) {
-      const { lines, costMax, credit } = this.#lanes[at] as Lane<T>;
+    for (let at = 0; at < this.#express.length; at++) {
+      const { lines, costMax, credit } = this.#express[at] as ExpressQueue<T>;
       for (let line = lines.peek(); line !== undefined; line = lines.peek()) {
         if (this.#lines.size === 1) return line;
         const hasCredit = credit > 0 || lines.length === this.#lines.size;
         const cost = line.spent + this.#costOf(frontOf(line).peek() as T);
         if (hasCredit && cost <= costMax) return line;
         lines.shift();
-        const behind = this.#lanes[at + 1];
+        const behind = this.#express[at + 1];
         if (behind === undefined) this.#rotation.push(line.name, line);
         else behind.lines.push(line);
       }
@@ -164,15 +171,17 @@ class Branch<T> {
     return this.#rotation.peek() as Line<T>;
   }
 
-  /** Charges the lane of the next line if it passes others, and credits the lanes before it. Returns that lane. */
-  #settleCredit(cost: number): Lane<T> | undefined {
-    for (const lane of this.#lanes) {
-      if (lane.lines.length === 0) {
-        lane.credit = Math.min(CREDIT_MAX, lane.credit + CREDIT_PER_QUANTUM * cost);
+  /**
+   * Charges the express queue of the next line if it passes others, and credits those before it. Returns that queue.
+   */
+  #settleCredit(cost: number): ExpressQueue<T> | undefined {
+    for (const queue of this.#express) {
+      if (queue.lines.length === 0) {
+        queue.credit = Math.min(CREDIT_MAX, queue.credit + CREDIT_PER_QUANTUM * cost);
         continue;
       }
-      if (lane.lines.length < this.#lines.size) lane.credit -= cost;
-      return lane;
+      if (queue.lines.length < this.#lines.size) queue.credit -= cost;
+      return queue;
     }
     return undefined;
   }
@@ -187,7 +196,7 @@ class Branch<T> {
     line.name = name;
     line.spent = 0;
     this.#lines.set(name, line);
-    this.#lanes[0]?.lines.push(line);
+    this.#express[0]?.lines.push(line);
     return line;
   }
 }

@@ -36,7 +36,7 @@ export interface AdmissionDeps extends BacklogsDeps {
 }
 
 /** A limit on a topic's backlog, as it stands in one round. */
-interface Allowance {
+interface BacklogLimit {
   readonly backlog: GroupBacklog;
   readonly bytesMax: number;
   readonly limit: "backlog_bytes" | "kept_bytes";
@@ -44,7 +44,7 @@ interface Allowance {
   error?: ProglogError;
 }
 
-const UNLIMITED: readonly Allowance[] = [];
+const UNLIMITED: readonly BacklogLimit[] = [];
 
 export class Admission {
   readonly backlogs: Backlogs;
@@ -63,14 +63,15 @@ export class Admission {
     const { log } = this.#deps;
     const { full, freeBytes } = this.#space();
     let leftBytes = freeBytes;
-    let byTopic: Map<string, readonly Allowance[]> | undefined;
-    const allowancesOf = (name: string): readonly Allowance[] => {
+    let byTopic: Map<string, readonly BacklogLimit[]> | undefined;
+    const backlogLimitsOf = (name: string): readonly BacklogLimit[] => {
       const known = byTopic?.get(name);
       if (known !== undefined) return known;
       const topic = log.committedTopics.table.named(name);
-      const allowances = topic === undefined ? UNLIMITED : this.#allowancesOf(topic, freeBytes);
-      if (allowances !== UNLIMITED) (byTopic ??= new Map()).set(name, allowances);
-      return allowances;
+      const backlogLimits =
+        topic === undefined ? UNLIMITED : this.#backlogLimitsOf(topic, freeBytes);
+      if (backlogLimits !== UNLIMITED) (byTopic ??= new Map()).set(name, backlogLimits);
+      return backlogLimits;
     };
     return {
       windowBytes: this.#deps.window.bytesMax,
@@ -82,12 +83,12 @@ export class Admission {
           : undefined;
       },
       backlogRejection: (topic) => {
-        const exceeded = allowancesOf(topic).find(isExceeded);
+        const exceeded = backlogLimitsOf(topic).find(isExceeded);
         return exceeded && (exceeded.error ??= backlogError(exceeded));
       },
       take: (topic, bytes) => {
         leftBytes -= bytes;
-        for (const allowance of byTopic?.get(topic) ?? UNLIMITED) allowance.takenBytes += bytes;
+        for (const limit of byTopic?.get(topic) ?? UNLIMITED) limit.takenBytes += bytes;
       },
     };
   }
@@ -134,36 +135,36 @@ export class Admission {
     return { freeBytes, full };
   }
 
-  #allowancesOf(topic: Partition["topic"], freeBytes: number): readonly Allowance[] {
+  #backlogLimitsOf(topic: Partition["topic"], freeBytes: number): readonly BacklogLimit[] {
     const bytesMax = backlogLimitOf(topic.settings);
     const mayFillDisk = this.#isShortAt(freeBytes) && keepsUnfinished(topic.settings);
     if ((bytesMax < 0 && !mayFillDisk) || isInternalTopic(topic)) return UNLIMITED;
-    const allowances: Allowance[] = [];
+    const backlogLimits: BacklogLimit[] = [];
     if (bytesMax >= 0) {
       const backlog = this.backlogs.largest(topic, {
         kind: "unfinished",
         thresholdBytes: bytesMax,
       });
       if (backlog.group !== "") {
-        allowances.push({ limit: "backlog_bytes", backlog, bytesMax, takenBytes: 0 });
+        backlogLimits.push({ limit: "backlog_bytes", backlog, bytesMax, takenBytes: 0 });
       }
     }
     // This also applies with `backlog.bytes.max`, which may exceed the disk and does not count finished records.
     if (mayFillDisk) {
       const keptBytesMax = this.kept.bytesMax(freeBytes);
       for (const backlog of [this.kept.backlogOf(topic), ...this.kept.lettersOf(topic)]) {
-        allowances.push({ limit: "kept_bytes", backlog, bytesMax: keptBytesMax, takenBytes: 0 });
+        backlogLimits.push({ limit: "kept_bytes", backlog, bytesMax: keptBytesMax, takenBytes: 0 });
       }
     }
-    return allowances;
+    return backlogLimits;
   }
 }
 
-function isExceeded({ backlog, takenBytes, bytesMax }: Allowance): boolean {
+function isExceeded({ backlog, takenBytes, bytesMax }: BacklogLimit): boolean {
   return backlog.bytes + takenBytes > bytesMax;
 }
 
-function backlogError({ limit, backlog, takenBytes, bytesMax }: Allowance): ProglogError {
+function backlogError({ limit, backlog, takenBytes, bytesMax }: BacklogLimit): ProglogError {
   const { topic } = backlog;
   if (backlog.group === undefined) {
     const message = `the backlog of the topic "${topic}" is unknown until the leader has loaded the consumer groups: try again`;

@@ -489,7 +489,7 @@ export class Appends {
       confirmsRejections: !isAlone,
     };
     const beganAtMs = this.#clock.monotonic();
-    this.#queue.beginRound(this.#flow.allowance);
+    this.#queue.beginRound(this.#flow.budget);
     try {
       this.#decider.decide(round);
     } catch (error) {

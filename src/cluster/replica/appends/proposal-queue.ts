@@ -1,8 +1,8 @@
 import { UsageBySubject } from "#base";
 import type { AppendStream, ProglogError } from "#base";
-import { isStateWrite } from "../turns/lanes.ts";
+import { isStateWrite } from "../turns/proposal-order.ts";
 import { Turns } from "../turns/turns.ts";
-import type { Allowance, RoundResult } from "../turns/turns.ts";
+import type { RoundBudget, RoundResult } from "../turns/turns.ts";
 import { PendingAppends } from "./pending-appends.ts";
 import type { Proposal } from "./proposals.ts";
 
@@ -54,8 +54,8 @@ export class ProposalQueue {
   }
 
   /** `peek` and `shift` may be called only between this and `endRound`. */
-  beginRound(allowance: Allowance): void {
-    this.#waiting.beginRound(allowance);
+  beginRound(budget: RoundBudget): void {
+    this.#waiting.beginRound(budget);
   }
 
   /** `lastIndex` is the last index of the log before the round. */

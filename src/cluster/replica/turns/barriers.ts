@@ -1,5 +1,5 @@
 import { Deque } from "#base";
-import type { Ordering } from "./lanes.ts";
+import type { Ordering } from "./proposal-order.ts";
 
 interface Sequence<T> {
   /** Whether the items that have entered are barriers. */

@@ -2,7 +2,7 @@ import type { Clock } from "#base";
 import type { Consensus } from "../consensus/consensus.ts";
 import * as limits from "../limits.ts";
 import { CommitWindow } from "./commit-window.ts";
-import type { Allowance, RoundResult } from "./turns.ts";
+import type { RoundBudget, RoundResult } from "./turns.ts";
 
 export interface FlowControlDeps {
   readonly consensus: Pick<Consensus, "appendNoop" | "joinPace" | "lastIndex">;
@@ -19,7 +19,7 @@ export class FlowControl {
   }
 
   /** Small appends may overdraw a joiner's credit, so that only the large writers are slowed. */
-  get allowance(): Allowance {
+  get budget(): RoundBudget {
     const { roomBytes } = this.window;
     const { creditBytes } = this.#deps.consensus.joinPace;
     return {

@@ -60,7 +60,7 @@ class Leader {
   }
 }
 
-test("a round takes data up to its allowance, but at least one proposal", () => {
+test("a round takes data up to its budget, but at least one proposal", () => {
   const leader = new Leader();
   leader.append("a", MiB, 9);
   assert.deepEqual(
@@ -69,7 +69,7 @@ test("a round takes data up to its allowance, but at least one proposal", () => 
   );
 });
 
-test("offset commits, results without outputs and control entries go first, even without an allowance", () => {
+test("offset commits, results without outputs and control entries go first, even without a budget", () => {
   const leader = new Leader();
   leader.append("a", MiB, 5);
   leader.commitOffsets();
@@ -143,7 +143,7 @@ test("a small append gets a round without a large one, but not twice in a row", 
   assert.deepEqual(rounds, ["small", "small large", "small"]);
 });
 
-test("small appends have an allowance of their own", () => {
+test("small appends have a budget of their own", () => {
   const leader = new Leader();
   leader.append("large", MiB);
   leader.append("small", 200);

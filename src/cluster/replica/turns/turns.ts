@@ -4,10 +4,10 @@ import type { Proposal } from "../appends/proposals.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Barriers } from "./barriers.ts";
-import { orderingOf, turnsOf } from "./lanes.ts";
+import { orderingOf, turnsOf } from "./proposal-order.ts";
 
 /** How many bytes of data a decision round may take. Control proposals do not count. */
-export interface Allowance {
+export interface RoundBudget {
   readonly bytes: number;
   /** Applies instead of `bytes` if the next proposal is at most `smallAppendBytesMax`. */
   readonly smallBytes: number;
@@ -20,13 +20,13 @@ export interface RoundResult {
   readonly dataBytes: number;
   /** Whether it has dequeued any proposal, appended or not. */
   readonly hasProgressed: boolean;
-  /** Whether the allowance has left data in the queue. */
+  /** Whether the budget has left data in the queue. */
   readonly isHeldBack: boolean;
 }
 
 /**
- * Chooses the proposals of each decision round. There are two lanes (`lanes.ts`): *control* proposals go first, and
- * *data* takes turns by bytes, within the round's allowance.
+ * Chooses the proposals of each decision round. There are two queues (`proposal-order.ts`): *control* proposals go
+ * first, and *data* takes turns by bytes, within the round's budget.
  *
  * Proposals that arrive during a round wait for the next one, so `peek` returns the same proposal until `shift`.
  */
@@ -35,11 +35,11 @@ export class Turns {
   readonly #control = new RoundRobinQueue<Proposal>();
   readonly #data = new FairQueue<Proposal>(costOf);
   readonly #barriers = new Barriers<Proposal>((proposal) => this.#enter(proposal));
-  /** The server's own proposals that `unshift` has put into the control lane. Later ones may be in the data lane. */
+  /** The server's own proposals that `unshift` has put into the control queue. Later ones may be in the data queue. */
   readonly #restored = new Set<Proposal>();
   #length = 0;
 
-  #allowance: Allowance = { bytes: 0, smallBytes: 0 };
+  #budget: RoundBudget = { bytes: 0, smallBytes: 0 };
   readonly #takenControl: Proposal[] = [];
   readonly #takenData: Proposal[] = [];
   #roundBytes = 0;
@@ -61,7 +61,7 @@ export class Turns {
 
   /** Puts a proposal that `shift` has returned back at the front. Call this only between rounds. */
   unshift(proposal: Proposal): void {
-    // A dequeued proposal has left `Barriers`. So the server's own ones all go to the control lane, to stay in order.
+    // A dequeued proposal has left `Barriers`. So the server's own ones all go to the control queue, to stay in order.
     const sender = proposal.isOfClient ? turnsOf(proposal) : undefined;
     if (sender === undefined) this.#control.unshift(proposal.subject ?? "", proposal);
     else this.#data.unshift(sender, proposal);
@@ -69,8 +69,8 @@ export class Turns {
     this.#length += 1;
   }
 
-  beginRound(allowance: Allowance): void {
-    this.#allowance = allowance;
+  beginRound(budget: RoundBudget): void {
+    this.#budget = budget;
     this.#sortArrivals();
   }
 
@@ -114,7 +114,7 @@ export class Turns {
     return proposal;
   }
 
-  /** Dequeues all proposals, regardless of any allowance. */
+  /** Dequeues all proposals, regardless of any budget. */
   *drain(): Generator<Proposal, void> {
     while (this.#length > 0) {
       this.#sortArrivals();
@@ -133,11 +133,11 @@ export class Turns {
     return (this.#control.length === 0 || mayPassControl) && this.#hasRoomForData;
   }
 
-  /** The first proposal of a round may exceed the allowance, because it can be larger than any allowance. */
+  /** The first proposal of a round may exceed the budget, because it can be larger than any budget. */
   get #hasRoomForData(): boolean {
     const head = this.#data.peek();
     if (head === undefined) return false;
-    const allowed = isSmall(head) ? this.#allowance.smallBytes : this.#allowance.bytes;
+    const allowed = isSmall(head) ? this.#budget.smallBytes : this.#budget.bytes;
     if (this.#dataBytes + head.bytes <= allowed) return true;
     const isOverdue = this.#isLargeOverdue && !this.#hasTakenLarge && !isSmall(head);
     return allowed > 0 && (this.#dataBytes === 0 || isOverdue);

@@ -38,7 +38,7 @@ const SERVER_APPEND: Ordering = { key: "", isBarrier: false };
 const SERVER_CHANGE: Ordering = { key: "", isBarrier: true };
 
 /**
- * Two kinds of sequence span both lanes:
+ * Two kinds of sequence span the control queue and the data queue:
  *
  * - A transaction's requests and its batches, which can arrive over different connections.
  * - The server's own appends, and its changes such as removals and topic deletions. The server checks an append
