@@ -143,11 +143,13 @@ test("the archives of release-0.5.0 have merged packs", async (t) => {
   }
 });
 
-test("the archives of release-0.7.0 have a sorted pack", async (t) => {
-  for (const name of ["archive", "tiered-archive"]) {
-    assert.deepEqual(await sortedPacksIn(copyOf(t, "release-0.7.0", name)), [19], name);
-  }
-});
+for (const [release, firstIndex] of Object.entries({ "release-0.7.0": 19, "release-0.8.0": 101 })) {
+  test(`the archives of ${release} have a sorted pack`, async (t) => {
+    for (const name of ["archive", "tiered-archive"]) {
+      assert.deepEqual(await sortedPacksIn(copyOf(t, release, name)), [firstIndex], name);
+    }
+  });
+}
 
 for (const release of [
   "release-0.3.0",
@@ -155,6 +157,7 @@ for (const release of [
   "release-0.5.0",
   "release-0.6.0",
   "release-0.7.0",
+  "release-0.8.0",
 ]) {
   for (const source of ["archive", "backup"]) {
     test(`the ${source} of ${release} restores whole, and its open transaction is aborted`, async (t) => {
@@ -202,7 +205,7 @@ function tieredFixture(t: TestContext, release: string) {
   return { tiered, restored, settings, setClock: continueClock(t, tiered) };
 }
 
-for (const release of ["release-0.4.0", "release-0.5.0", "release-0.7.0"]) {
+for (const release of ["release-0.4.0", "release-0.5.0", "release-0.7.0", "release-0.8.0"]) {
   test(`the tiered archive of ${release} restores whole`, async (t) => {
     const { tiered, restored, settings, setClock } = tieredFixture(t, release);
     await using server = await startRestored(t, openStore(settings.archive, { env: {} }));

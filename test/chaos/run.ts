@@ -46,7 +46,7 @@ export interface RunOptions {
   readonly progress?: ((line: string) => void) | undefined;
 }
 
-const LAST_RELEASE = "0.7.0";
+const LAST_RELEASE = "0.8.0";
 
 stopLateFetchers();
 const FORMED_PATIENCE_MS = 120_000;

@@ -77,10 +77,12 @@ test("the directories of release-0.5.0 have local and cold sparse segments", (t)
   }
 });
 
-test("the first segment of release-0.7.0 is sorted, and cold in the tiered directory", (t) => {
-  assert.deepEqual(sortedSegmentsIn(copyOf(t, "release-0.7.0", "killed")), [1]);
-  assert.deepEqual(sortedSegmentsIn(copyOf(t, "release-0.7.0", "tiered")), []);
-});
+for (const release of ["release-0.7.0", "release-0.8.0"]) {
+  test(`the first segment of ${release} is sorted, and cold in the tiered directory`, (t) => {
+    assert.deepEqual(sortedSegmentsIn(copyOf(t, release, "killed")), [1]);
+    assert.deepEqual(sortedSegmentsIn(copyOf(t, release, "tiered")), []);
+  });
+}
 
 test("the directories of release-0.7.0 have kept jobs, and the outcomes of deleted ones", () => {
   const { killed, tiered = assert.fail() } = expectedOf("release-0.7.0");
@@ -103,6 +105,12 @@ test("the directories of release-0.7.0 have kept jobs, and the outcomes of delet
   }
 });
 
+test("the directories of release-0.8.0 have jobs with receipts", () => {
+  const { killed, tiered } = expectedOf("release-0.8.0");
+  assert.ok(killed.level8?.["lost"]?.receipt);
+  assert.deepEqual(tiered?.level8, killed.level8);
+});
+
 for (const release of [
   "release-0.2.0",
   "release-0.3.0",
@@ -110,6 +118,7 @@ for (const release of [
   "release-0.5.0",
   "release-0.6.0",
   "release-0.7.0",
+  "release-0.8.0",
 ]) {
   const fixtures = expectedOf(release);
   for (const [name, isMerged] of VARIANTS) {

@@ -54,7 +54,7 @@ test("the OpenAPI document keeps its operations, schemas, fields and statuses", 
   assert.deepEqual(lostOf(openApi, observeOpenApi(OPENAPI)), []);
 });
 
-for (const release of ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]) {
+for (const release of ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"]) {
   test(`the flags, variables, routes, messages, codes, metrics and chart values of ${release} remain`, async () => {
     const path = new URL(`../fixtures/release-${release}/names.json`, import.meta.url);
     const released = JSON.parse(readFileSync(path, "utf8")) as Names;

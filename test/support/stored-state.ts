@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { CONSUMERS_TOPIC, encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
 import type { ProducerStamp } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
-import type { Client } from "../../src/clients/node/index.ts";
+import type { Client, JobReference } from "../../src/clients/node/index.ts";
 import { OFFSET_FETCH, PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "./kafka-client.ts";
 
@@ -46,6 +46,8 @@ export interface StoredFixture {
   readonly level5?: unknown;
   /** The result of `level7State`, since 0.7.0. */
   readonly level7?: unknown;
+  /** The results of `produce()` for the jobs of `level-8.ts`, since 0.8.0. */
+  readonly level8?: Readonly<Record<string, JobReference>> | undefined;
 }
 
 /** This topic fills a sorted segment. Its state has a digest instead of the records, to keep fixtures small. */

@@ -34,7 +34,7 @@ test("the packed file works in test runners", async (t) => {
     const page = readFileSync(join(root, "docs", name), "utf8");
     for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   }
-  for (const release of ["0.5.0", "0.6.0", "0.7.0"]) {
+  for (const release of ["0.5.0", "0.6.0", "0.7.0", "0.8.0"]) {
     const examples = readFileSync(join(folder, `examples-${release}.md`), "utf8");
     for (const [path, text] of findFiles(examples)) {
       write(join(folder, dirname(path), `released-${release}-${basename(path)}`), text);
@@ -60,10 +60,10 @@ test("the packed file works in test runners", async (t) => {
 
   const jest = [...JEST, "--testTimeout=60000"];
   const vitest = [...VITEST, "--testTimeout=60000", "--hookTimeout=60000"];
-  await t.test("Jest", () => passes("jest", jest, /Tests: +25 passed, 25 total/));
+  await t.test("Jest", () => passes("jest", jest, /Tests: +29 passed, 29 total/));
   await t.test("Jest, global setup", () => passes("jest-global", jest, /Tests: +1 passed/));
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
-  await t.test("Vitest", () => passes("vitest", vitest, /Tests +20 passed/));
+  await t.test("Vitest", () => passes("vitest", vitest, /Tests +24 passed/));
   await t.test("Vitest, global setup", () => passes("vitest-global", vitest, /Tests +1 passed/));
   await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /5 passing/));
   const guide = ["--test-reporter=tap", "released-0.5.0-application.test.mjs"];

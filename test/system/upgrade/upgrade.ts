@@ -12,7 +12,16 @@ import { Acks } from "../support/acks.ts";
 import { MAIN, proglog } from "../support/agent.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
 
-export const RELEASES = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"] as const;
+export const RELEASES = [
+  "0.1.0",
+  "0.2.0",
+  "0.3.0",
+  "0.4.0",
+  "0.5.0",
+  "0.6.0",
+  "0.7.0",
+  "0.8.0",
+] as const;
 export type Release = (typeof RELEASES)[number];
 
 /** The compiled programs of a version. */
