@@ -394,6 +394,8 @@ const results = await Promise.all([
       "base/index": "src/base/index.ts",
     },
     outdir: dist,
+    minifyWhitespace: true,
+    lineLimit: 200,
     plugins: [importing(/^#base$/, "../base/index.js")],
   }),
   // On its own, because an application's bundler for web pages must find none of Node's modules.

@@ -3,7 +3,8 @@
  *
  *     node scripts/setup.mjs             installs the packages of package-lock.json if they are missing
  *     node scripts/setup.mjs --build     also compiles src/ into dist/ if src/ has changed
- *     node scripts/setup.mjs --prepare   only compiles, and only if the compiler is installed
+ *     node scripts/setup.mjs --prepare   only compiles, and only if the compiler is installed; in npm's
+ *                                        clone of a git dependency, also shortens the manual
  *
  * A lock directory serializes concurrent runs. This file uses only Node's own modules, because it
  * runs before any package is installed.
@@ -21,6 +22,8 @@ const LOCK_SILENT_MS = 30_000;
 const LOCK_POLL_MS = 100;
 /** Exit code of a POSIX shell that does not find the command. */
 const SHELL_NOT_FOUND = 127;
+/** The temporary folder in which npm builds and packs a git dependency. */
+const NPM_CLONE = /[\\/]_cacache[\\/]tmp[\\/]git-clone[^\\/]+$/;
 
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const lockfile = path.join(root, "package-lock.json");
@@ -325,6 +328,8 @@ async function setUp(mode) {
     } else if (!isBuilt(buildWanted())) {
       await withLock(buildIfChanged);
     }
+    // npm runs no `postpack` for a git dependency.
+    if (NPM_CLONE.test(root)) (await import("./packed-manual.mjs")).shortenManual(root);
     return;
   }
   const wantsBuild = mode === "--build";

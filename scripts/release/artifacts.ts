@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { isScalar, parseDocument } from "yaml";
 
 import { manifest, packageName, root } from "../layout.mjs";
+import { shortenManual } from "../packed-manual.mjs";
 import { git, helm, npm, ReleaseError, run } from "./programs.ts";
 
 export const OUTPUT: string = join(root, "release");
@@ -47,6 +48,7 @@ export function buildBundle(): string {
 export function buildArtifacts(): Artifacts {
   rmSync(OUTPUT, { recursive: true, force: true });
   copyPackage();
+  shortenManual(COPY);
   writeManifest();
   if (packageName !== manifest.name) renamePackage();
   if (imageRegistry !== "") setDefaultImage();

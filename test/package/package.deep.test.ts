@@ -11,12 +11,14 @@ import {
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 
+import { findDocuments, readDocument } from "../repository/documents.ts";
 import { asZstd } from "../support/compressed.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { installOffline, pack, useEntries } from "../support/package.ts";
 import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { firstSession, needsCurl } from "../support/sessions.ts";
+import { checkManual } from "./manual.ts";
 
 test("libraries without a stable interface accept no new minor version", () => {
   const { devDependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
@@ -31,7 +33,7 @@ test("libraries without a stable interface accept no new minor version", () => {
 
 /** What a file takes on most disks is a multiple of this. */
 const BLOCK_BYTES = 4096;
-const INSTALLED_BYTES_MAX = 12_000_000;
+const INSTALLED_BYTES_MAX = 13_000_000;
 
 /** Compiles only if the types are complete: `any` would make the errors that it expects go away. */
 const TYPED_PROGRAM = `
@@ -119,12 +121,13 @@ test("the installed package", needsCurl, async (t) => {
   const folder = makeFolder(t);
   const cwd = join(folder, "elsewhere");
   mkdirSync(cwd);
+  const pages = findDocuments().map(readDocument);
   installOffline(cwd, pack(folder));
   const installed = join(cwd, "node_modules", "proglog");
   const files = readdirSync(installed, { recursive: true, encoding: "utf8" });
   const read = (name: string): string => readFileSync(join(installed, name), "utf8");
 
-  await t.test("takes at most 12 MB of a disk, and needs no other package", () => {
+  await t.test("takes at most 13 MB of a disk, and needs no other package", () => {
     const blocks = files.map((name) =>
       Math.ceil(statSync(join(installed, name)).size / BLOCK_BYTES),
     );
@@ -132,6 +135,14 @@ test("the installed package", needsCurl, async (t) => {
     assert.ok(bytes <= INSTALLED_BYTES_MAX, `${bytes} bytes`);
     assert.doesNotMatch(read("package.json"), /"(optionalD|d)ependencies"/);
   });
+
+  await t.test(
+    "has a shortened manual without broken links, and the checkout keeps its own",
+    () => {
+      checkManual(installed);
+      assert.deepEqual(findDocuments().map(readDocument), pages);
+    },
+  );
 
   await t.test("names each bundled package in its licences and its bill of materials", () => {
     const { components } = JSON.parse(read("dist/bundle/sbom.cdx.json")) as {

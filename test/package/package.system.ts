@@ -28,6 +28,7 @@ import {
 } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { firstSession } from "../support/sessions.ts";
+import { checkManual } from "./manual.ts";
 import { useLibraries } from "./use-libraries.ts";
 
 const README = readFileSync(join(root, "README.md"), "utf8");
@@ -73,6 +74,7 @@ async function usePackage(
   cwd: string,
   more?: (server: Program) => Promise<void>,
 ): Promise<void> {
+  checkManual(join(cwd, "node_modules", "proglog"));
   const env = freePorts(join(makeFolder(t), "data"));
   const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd, env });
   firstSession(server.http ?? "no HTTP");

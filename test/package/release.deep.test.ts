@@ -10,6 +10,7 @@ import { needsClone } from "../support/package.ts";
 import { runProgram } from "../support/program.ts";
 import { skipUnless } from "../support/require.ts";
 import { root } from "../support/root.ts";
+import { checkManual } from "./manual.ts";
 import { DIGEST, makeSite, type Site } from "./release-site.ts";
 import { SCOPED_PROGRAM } from "./scoped-program.ts";
 
@@ -168,6 +169,10 @@ test("npm run release", { ...needsHelm, ...needsClone, ...needsTrustedPublishing
           .map((line) => `${name}: ${line}`);
       });
     assert.deepEqual(found, []);
+  });
+
+  await t.test("its manual is shortened, and has no broken links", () => {
+    checkManual(installed);
   });
 
   await t.test("its imports, threads, console and command work under the scope", async () => {

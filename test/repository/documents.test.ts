@@ -10,6 +10,7 @@ import { findVersionFaults } from "../../scripts/release/checks.ts";
 import { root } from "../support/root.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { findDocuments, readDocument } from "./documents.ts";
+import { findBrokenLinks, findLinks, leadsSomewhere } from "./links.ts";
 import { metricNamesIn } from "./metric-names.ts";
 import { LAYERS } from "./layer-rules.ts";
 import { findFiles, findShellComments } from "./snippets.ts";
@@ -22,30 +23,6 @@ const MANUAL_WORDS_MAX = 92_000;
 function countWords(names: readonly string[]): number {
   const text = names.map(readDocument).join("\n").replaceAll(/[|-]/g, "");
   return text.match(/\S+/g)?.length ?? 0;
-}
-
-/** The anchors that GitHub gives to the headings of a page. */
-function findAnchors(markdown: string): string[] {
-  const headings = markdown.replaceAll(/^```[^]*?^```/gm, "").matchAll(/^#+ (.*)$/gm);
-  return [...headings].map(([, text = ""]) =>
-    text
-      .toLowerCase()
-      .replaceAll(/[^\w -]/g, "")
-      .replaceAll(" ", "-"),
-  );
-}
-
-function leadsSomewhere(page: string, link: string): boolean {
-  const [path = "", anchor] = link.split("#");
-  const file = path === "" ? join(root, page) : join(root, dirname(page), path);
-  if (!existsSync(file)) return false;
-  return anchor === undefined || findAnchors(readFileSync(file, "utf8")).includes(anchor);
-}
-
-/** Targets of links and of images, without those of code blocks. */
-function findLinks(markdown: string): string[] {
-  const prose = markdown.replaceAll(/^```[^]*?^```/gm, "").replaceAll(/`[^`\n]*`/g, "");
-  return [...prose.matchAll(/\]\(([^)\s]+)\)/g)].map((match) => match[1] ?? "");
 }
 
 const { files } = JSON.parse(readDocument("package.json")) as { files: string[] };
@@ -61,9 +38,7 @@ function isShipped(path: string): boolean {
 describe("documents", () => {
   for (const name of findDocuments()) {
     test(`${name}: links lead somewhere`, () => {
-      const links = findLinks(readDocument(name));
-      const broken = links.filter((link) => !/^https?:/.test(link) && !leadsSomewhere(name, link));
-      assert.deepEqual(broken, []);
+      assert.deepEqual(findBrokenLinks(join(root, name)), []);
     });
   }
 
@@ -75,7 +50,7 @@ describe("documents", () => {
       );
     assert.ok(links.some((link) => link.includes("#")));
     assert.deepEqual(
-      links.filter((link) => !leadsSomewhere("README.md", link)),
+      links.filter((link) => !leadsSomewhere(join(root, "README.md"), link)),
       [],
     );
   });
