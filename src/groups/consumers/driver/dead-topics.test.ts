@@ -219,11 +219,11 @@ test("a topic without its group takes the group's slot in the share of its owner
       return deadTopics.creating(value, () => core.create({ ...value, order: "key" }, [0]));
     };
     core.groupShares.add("reader", 7_499);
-    assert.throws(() => create("other"), /shares for groups.*dead-letter topics/);
+    assert.throws(() => create("other"), /quota for groups.*dead-letter topics/);
     const group = create(KEY.group);
     core.delete(group);
     deadTopics.follow(group);
-    assert.throws(() => create("other"), /shares for groups/);
+    assert.throws(() => create("other"), /quota for groups/);
     await rig.deleteTopic(DEAD_TOPIC);
     deadTopics.sweep();
     create("other");
