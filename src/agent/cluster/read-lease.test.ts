@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { ProglogError } from "#base";
+import { ProglogError, sleep } from "#base";
 import type { ConfigurationMember } from "#base";
 import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
@@ -24,11 +24,11 @@ class Server {
   readonly readiness = { isCutOff: false, readRejection: undefined as ProglogError | undefined };
   readonly grants: ReadGrants | undefined;
   readonly lease: ReadLease | undefined;
-  readonly #listeners: (() => void)[] = [];
+  readonly #listeners = new Set<() => void>();
   leader: ConfigurationMember | undefined;
   readonly consensus = { term: 0 };
   isReachable = true;
-  barrier = (): Promise<void> => Promise.resolve();
+  barrier: (signal?: AbortSignal) => Promise<void> = () => Promise.resolve();
   readonly #world: World;
 
   constructor(world: World, replicaId: number, kind: "old" | "plain" | "rack") {
@@ -62,12 +62,12 @@ class Server {
   }
 
   onChange(listener: () => void): () => void {
-    this.#listeners.push(listener);
-    return () => undefined;
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
-  readBarrier(): Promise<void> {
-    return this.isReachable ? this.barrier() : NEVER;
+  readBarrier(signal?: AbortSignal): Promise<void> {
+    return this.isReachable ? this.barrier(signal) : NEVER;
   }
 
   follow(leader: ConfigurationMember | undefined, term: number): void {
@@ -222,6 +222,97 @@ test("a barrier of a later term does not complete a renewal", async () => {
   assert.equal(b.lease.state, "paused");
 });
 
+for (const step of ["registration", "barrier"]) {
+  test(`a lease counts from the start of its renewal, even if the ${step} is slow`, async () => {
+    const { world, a, b } = await clusterOf("rack", "rack", "rack");
+    b.barrier = () => NEVER;
+    await world.pass(limits.readLeaseMs);
+    assert.equal(b.lease?.state, "paused");
+    const delay = () => sleep(world.clock, limits.readLeaseMs / 2);
+    const grant = a.handlers.get("readLease") ?? assert.fail();
+    if (step === "registration") {
+      a.handlers.set("readLease", async (...call) => {
+        const response = await grant(...call);
+        await delay();
+        return response;
+      });
+    }
+    b.barrier = () => (step === "barrier" ? delay() : Promise.resolve());
+    // This starts a renewal, and no later one reaches the leader.
+    b.follow(a, b.consensus.term);
+    a.isReachable = false;
+    await world.pass(limits.readLeaseMs - STEP_MS);
+    assert.equal(b.lease.state, "serving");
+    await world.pass(STEP_MS);
+    assert.equal(b.lease.state, "paused");
+  });
+}
+
+test("a renewal that ends after a later one does not shorten the lease", async () => {
+  const { world, a, b } = await clusterOf("rack", "rack", "rack");
+  const waiting: (() => void)[] = [];
+  b.barrier = () => new Promise((resolve) => waiting.push(resolve));
+  await world.pass(2 * limits.readLeaseMs);
+  assert.equal(b.lease?.state, "unavailable");
+  a.isReachable = false;
+  for (const resolve of waiting.reverse()) resolve();
+  await world.pass(0);
+  assert.equal(b.lease.state, "serving");
+});
+
+test("changes start no further renewal timers, and `close` ends all renewals", async () => {
+  const { world, a, b } = await clusterOf("rack", "rack", "rack");
+  for (let count = 0; count < 3; count++) b.follow(a, b.consensus.term);
+  await world.pass(0);
+  const signals: (AbortSignal | undefined)[] = [];
+  b.barrier = (signal) => {
+    signals.push(signal);
+    return NEVER;
+  };
+  await world.pass(limits.readLeaseRenewalMs);
+  assert.equal(signals.length, 1);
+  b.lease?.close();
+  b.follow(a, b.consensus.term);
+  await world.pass(limits.readLeaseMs);
+  assert.deepEqual(
+    signals.map((signal) => signal?.aborted),
+    [true],
+  );
+});
+
+test("a follower that is shutting down does not renew the lease that it has returned", async () => {
+  const { world, a, b } = await clusterOf("rack", "rack", "rack");
+  await world.msOf(b.lease?.end());
+  await world.pass(limits.readLeaseRenewalMs);
+  b.isReachable = false;
+  assert.equal(await world.msOf(a.grants?.settle()), 0);
+});
+
+test("a grant is valid only in its term, and only the leader of that term gives one", async () => {
+  const { world, a, b, c } = await clusterOf("rack", "rack", "rack");
+  assert.deepEqual(chosenBy(a), ["s2", "s3"]);
+  a.follow(a, a.consensus.term + 1);
+  assert.deepEqual(chosenBy(a), []);
+  await world.pass(limits.readLeaseMs);
+  assert.equal(b.lease?.state, "paused");
+
+  world.elect(a);
+  world.voters = [a, b];
+  await world.pass(limits.readLeaseMs + limits.readLeaseRenewalMs);
+  assert.deepEqual([b.lease.state, c.lease?.state === "serving"], ["serving", false]);
+  a.follow(undefined, a.consensus.term);
+  await world.pass(limits.readLeaseMs);
+  assert.equal(b.lease.state, "paused");
+});
+
+test("a leader waits for inherited leases once in each of its terms", async () => {
+  const { world, a } = await clusterOf("rack", "rack", "rack");
+  world.elect(a);
+  await world.pass(STEP_MS);
+  a.follow(a, a.consensus.term);
+  assert.equal(await world.msOf(a.grants?.settle()), limits.grantedLeaseMs - STEP_MS);
+});
+
 test("a follower holds its consumers during an election, but not if it is cut off", async () => {
   const { world, a, b, c } = await clusterOf("rack", "rack", "rack");
   a.isReachable = false;
@@ -251,4 +342,12 @@ test("a shutdown returns the lease, and waits only if the follower has consumers
   assert.equal(await world.msOf(a.lease?.end()), 0);
   await world.pass(2 * limits.readLeaseMs);
   assert.equal(a.lease?.state, "serving");
+});
+
+test("the leader keeps a silent follower's grant for its whole time, while others renew theirs", async () => {
+  const { world, a, b } = await clusterOf("rack", "rack", "rack");
+  b.follow(a, b.consensus.term);
+  b.isReachable = false;
+  await world.pass(limits.readLeaseMs);
+  assert.equal(await world.msOf(a.grants?.settle()), limits.grantedLeaseMs - limits.readLeaseMs);
 });

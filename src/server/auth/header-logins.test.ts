@@ -8,11 +8,14 @@ import { HeaderLogins } from "./header-logins.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Passwords } from "./sasl.ts";
+import { invalidToken } from "./tokens/errors.ts";
+import type { Tokens } from "./tokens/tokens.ts";
+import type { VerifiedToken } from "./tokens/verified-token.ts";
 import { userLine, Users } from "./users.ts";
 
 const value = Users.parse(await userLine("alice", "secret"), "users");
 
-function connection(isAdmitted = true) {
+function connection(isAdmitted = true, verify?: Tokens["verify"]) {
   const users = { value, version: 0, onChange: () => () => undefined };
   const rules = () => ({ clusterName: "proglog", peerAuthorities: [] });
   const timeouts = new Set<() => void>();
@@ -23,6 +26,7 @@ function connection(isAdmitted = true) {
   };
   const logins = new HeaderLogins({
     passwords: new Passwords(users),
+    tokens: verify && ({ verify } as Tokens),
     authorizer: new Authorizer({ rules, users }),
     observer: silentObserver,
     clock: { ...systemClock, after },
@@ -32,7 +36,9 @@ function connection(isAdmitted = true) {
   logins.accept(socket, () => isAdmitted);
   const login = (password: string) =>
     logins.callerOf(socket, basicAuthorization({ username: "alice", password }), account);
-  return { socket, account, login, timeOut: () => timeouts.forEach((callback) => callback()) };
+  const present = (token: string) => logins.callerOf(socket, `Bearer ${token}`, account);
+  const timeOut = () => timeouts.forEach((callback) => callback());
+  return { socket, account, timeouts, login, present, timeOut };
 }
 
 test("a connection checks a password once, and then counts for its user", async () => {
@@ -59,4 +65,41 @@ test("a connection has a limited number of wrong passwords", async () => {
   for (let count = 0; count < limits.connectionPasswordsMax; count++) await login(`wrong ${count}`);
   assert.ok((await login("secret")).rejection(["produce"], "orders"));
   await once(socket, "close");
+});
+
+test("a connection that closes before its login leaves no timer", async () => {
+  const { socket, timeouts } = connection();
+  assert.equal(timeouts.size, 1);
+  await once(socket.destroy(), "close");
+  assert.equal(timeouts.size, 0);
+});
+
+function tokenOf(subject: string, isCurrent = () => true): VerifiedToken {
+  return { subject, isCurrent } as VerifiedToken;
+}
+
+test("only the pending checks of tokens count against a connection's limit", async (t) => {
+  const verify = t.mock.fn((token: string) =>
+    token.startsWith("good") ? Promise.resolve(tokenOf(token)) : Promise.reject(invalidToken("no")),
+  );
+  const { present } = connection(true, verify);
+  const length = limits.connectionTokenChecksMax + 1;
+  for (const kind of ["good", "bad", "good again"]) {
+    verify.mock.resetCalls();
+    await Promise.all(Array.from({ length }, async (_, at) => present(`${kind} ${at}`)));
+    assert.equal(verify.mock.callCount(), limits.connectionTokenChecksMax, kind);
+  }
+});
+
+test("a connection reuses its token only while that is current, and counts for its first user", async (t) => {
+  let isCurrent = true;
+  const verify = t.mock.fn((token: string) => tokenOf(token, () => isCurrent));
+  const { account, present } = connection(true, verify);
+  const first = await present("ann");
+  assert.deepEqual([present("ann") === first, verify.mock.callCount()], [true, 1]);
+  isCurrent = false;
+  await present("ann");
+  assert.equal(verify.mock.callCount(), 2);
+  isCurrent = true;
+  assert.deepEqual([(await present("bob")).subject, account.subject], ["bob", "ann"]);
 });

@@ -724,3 +724,34 @@ test("keepers get the leases of concurrent batches in calls that a server accept
   }
   assert.deepEqual(counts, [600, limits.workResultsMax, 200]);
 });
+
+test("each new progress is sent once and soon, but not after its record has ended", async () => {
+  const script = new Script({ order: "partition" });
+  const { handler, records, ends } = gated();
+  void script.consumer.run(handler, { concurrency: 1 });
+  await (await script.call()).answer([lease("a", 0, 1)]);
+  /** Responds to all calls until the progress is due, and returns the progress in them. */
+  const sent = async (): Promise<string[]> => {
+    const texts: string[] = [];
+    for (const ms of [limits.jobProgressMs, limits.jobProgressMs]) {
+      await script.pass(ms);
+      for (const call of script.calls.splice(0)) {
+        texts.push(...call.request.results.flatMap(({ progress }) => progress ?? []));
+        await call.answer();
+      }
+    }
+    return texts;
+  };
+  for (const [value, expected] of [
+    [1, ["1"]],
+    [1, []],
+    [2, ["2"]],
+  ] as const) {
+    records[0]?.progress(value);
+    assert.deepEqual(await sent(), expected);
+  }
+  ends[0]?.resolve();
+  assert.deepEqual([await sent(), records.length], [[], 2]);
+  records[1]?.progress(3);
+  assert.deepEqual(await sent(), ["3"]);
+});

@@ -121,3 +121,27 @@ test("uncommitted control entries do not keep the window closed for a probe", ()
   window.sent(2, 0, 0, 0);
   assert.ok(window.roomBytes > 0);
 });
+
+test("after a loss of leadership, the uncommitted rounds no longer count", () => {
+  const window = new CommitWindow();
+  window.sent(1, MB, MB, 0);
+  window.heldBack(0);
+  assert.equal(window.roomBytes, 0);
+  window.clear();
+  assert.deepEqual([window.roomBytes, window.isProbeDue], [limits.commitWindowBytesInitial, false]);
+  // The next term reuses the index. Its round is measured as if it were the first.
+  for (const each of [window, new CommitWindow()]) {
+    each.sent(1, MB, MB, 1_000);
+    each.committed(1, 1_100);
+    const expected = (MB * limits.commitQueueMs) / 100;
+    assert.deepEqual([each.bytesMax, each.roomBytes], [expected, expected]);
+  }
+});
+
+test("the measured window outlasts a loss of leadership", () => {
+  const window = new CommitWindow();
+  window.sent(1, MB, MB, 0);
+  window.committed(1, 1_000);
+  window.clear();
+  assert.equal(window.roomBytes, limits.commitWindowBytesMin);
+});

@@ -133,14 +133,48 @@ test("the server's own appends stay in order after some were set aside", () => {
   assert.deepEqual(rounds.flat(), names);
 });
 
+test("data passes a flood of control entries again once the restored proposals are decided", () => {
+  const leader = new Leader();
+  const { turns } = leader;
+  leader.append("a", MiB, 5);
+  for (let at = 0; at < 10; at++) leader.commitOffsets();
+  turns.beginRound({ bytes: 0, smallBytes: 0 });
+  const aside = turns.shift();
+  turns.endRound(0);
+  turns.unshift(aside);
+  assert.deepEqual(leader.round(1, { countMax: 2 }), ["offsets", "a"]);
+});
+
+test("a proposal that was set aside leaves its barrier only once", () => {
+  const leader = new Leader();
+  const { turns } = leader;
+  leader.append("x", MiB, 2, "x");
+  leader.endTransaction("x");
+  turns.beginRound({ bytes: 1, smallBytes: 1 });
+  const aside = turns.shift();
+  turns.endRound(0);
+  turns.unshift(aside);
+  assert.deepEqual(leader.round(3 * MiB), ["x", "x", "end x"]);
+});
+
+test("the result of a round counts nothing from earlier rounds", () => {
+  const leader = new Leader();
+  leader.append("a", MiB);
+  leader.commitOffsets();
+  assert.deepEqual(leader.round(MiB), ["offsets", "a"]);
+  leader.turns.beginRound({ bytes: MiB, smallBytes: MiB });
+  const nothing = { bytes: 0, dataBytes: 0, hasProgressed: false, isHeldBack: false };
+  assert.deepEqual(leader.turns.endRound(0), nothing);
+});
+
 test("a small append gets a round without a large one, but not twice in a row", () => {
   const leader = new Leader();
   leader.append("large", MiB, 5);
-  const rounds = [1, 2, 3].map(() => {
+  const rounds = [1, 2, 3, 4].map(() => {
     leader.append("small", 200);
     return leader.round(MiB / 8).join(" ");
   });
-  assert.deepEqual(rounds, ["small", "small large", "small"]);
+  assert.deepEqual(rounds, ["small", "small large", "small", "small large"]);
 });
 
 test("small appends have a budget of their own", () => {

@@ -5,7 +5,7 @@ import { Dispatcher } from "./dispatcher.ts";
 import { Offer, type Offered, type Poll } from "./choose-leases.ts";
 import { hasPrioritizedLanes } from "./priorities.ts";
 import { NO_KEY } from "./records.ts";
-import { LANE_LIMITS } from "./state.ts";
+import { type Group, LANE_LIMITS } from "./state.ts";
 import { type ArrayRecords, Fixture, POLL } from "./testing/fixture.ts";
 
 class Queue extends Fixture {
@@ -182,4 +182,49 @@ test("a redriven letter waits for the retry of an earlier record with its key an
   assert.deepEqual(queue.drain(), []);
   queue.pass(500);
   assert.deepEqual(queue.drain(), ["normal 0", "letter 0"]);
+});
+
+test("the priorities of a new dead-letter topic are read from its start", () => {
+  const queue = new Queue();
+  queue.letters.keys = [1, 2];
+  queue.origins = [2, 2];
+  queue.core.redrive(queue.group, 9, 0, 2);
+  assert.deepEqual(queue.drain(), ["letter 0", "letter 1"]);
+  queue.core.forgetRedrive(queue.group);
+  queue.normal.keys = [3];
+  queue.origins = [1, 2];
+  queue.core.redrive(queue.group, 10, 0, 2);
+  assert.deepEqual(queue.drain(), ["letter 0", "normal 0", "letter 1"]);
+});
+
+test("the urgent letters of an earlier redrive open no lanes for the letters of a new one", () => {
+  const queue = new Queue();
+  queue.letters.keys = [1, 2];
+  queue.origins = [1, 1];
+  queue.core.redrive(queue.group, 9, 0, 2);
+  assert.deepEqual(queue.drain(), ["letter 0", "letter 1"]);
+  queue.core.forgetRedrive(queue.group);
+  queue.high.keys = [3];
+  queue.origins = [2, 2];
+  queue.core.redrive(queue.group, 10, 0, 2);
+  assert.deepEqual([queue.drain(1), queue.group.dead.cursor], [["high 0"], 0]);
+  queue.normal.keys = [4];
+  assert.deepEqual([queue.drain(1), queue.group.dead.cursor], [["normal 0"], 0]);
+});
+
+test("the priorities of letters are read once, and again after a reset or another choice", (t) => {
+  const queue = new Queue();
+  queue.normal.keys = keyless(9);
+  queue.letters.keys = [1, 2];
+  queue.origins = [2, 2];
+  queue.core.redrive(queue.group, 9, 0, 2);
+  const { mock } = t.mock.method(queue.letters, "recordAt");
+  const readsAfter = (change: Partial<Group>): number => {
+    Object.assign(queue.group, change);
+    mock.resetCalls();
+    assert.match(queue.drain(1).join(), /normal/);
+    return mock.callCount();
+  };
+  const choice = { redriven: [{ from: 0, to: 2 }], settled: [] };
+  assert.deepEqual([{}, {}, { epoch: 78 }, { choice }, {}].map(readsAfter), [2, 0, 2, 2, 0]);
 });

@@ -162,6 +162,8 @@ test("rejections are logged at a limited rate, with a count of the omitted ones"
   const lines = logged.filter(({ event }) => event === "token.rejected");
   assert.equal(lines.length, limits.tokenRejectionsLoggedMax + 1);
   assert.equal(lines.at(-1)?.["omitted"], 5);
+  await outcomeOf("x");
+  assert.equal(logged.at(-1)?.["omitted"], undefined);
 });
 
 test("the cache is limited, and drops the least recently used token", async (t) => {
@@ -195,4 +197,38 @@ test("one address cannot use up the checks, or the places that wait for keys", a
     const expected = new Set(["token-invalid", "token-unchecked"]);
     assert.deepEqual(new Set(await Promise.all(outcomes)), expected);
   }
+});
+
+test("a token that has waited for keys frees its place, whether or not the refresh works", async (t) => {
+  const { issuer, keys, pass, outcomeOf } = await sceneOf(t);
+  const stranger = await issuer.sign("shop", {}, { key: await createKey() });
+  const refreshed = t.mock.method(keys, "refreshed", () => Promise.resolve(true));
+  for (const isRefreshed of [true, false]) {
+    refreshed.mock.mockImplementation(() => Promise.resolve(isRefreshed));
+    refreshed.mock.resetCalls();
+    const count = limits.tokenChecksWaitingMax + 1;
+    for (let left = count; left > 0; left--) await outcomeOf(stranger);
+    assert.equal(refreshed.mock.callCount(), count);
+  }
+  refreshed.mock.restore();
+  await issuer.rotate();
+  const outcome = outcomeOf(await issuer.sign("new"));
+  await pass(limits.keysRefreshMsMin);
+  assert.equal(await outcome, "jwt:new");
+});
+
+test("using a cached token takes no further room in the cache", async (t) => {
+  const { issuer, tokens } = await sceneOf(t);
+  const token = await issuer.sign("shop", { pad: "x".repeat(5_500) });
+  const verified = await tokens.verify(token, "a");
+  for (let chars = 0; chars <= limits.cachedTokenCharsMax; chars += token.length) {
+    assert.equal(tokens.verify(token, "a"), verified);
+  }
+});
+
+test("`close` stops the refreshes of the keys", async (t) => {
+  const { tokens, fetches, pass } = await sceneOf(t);
+  tokens.close();
+  await pass(limits.keysRefreshMs);
+  assert.equal(fetches.count, 1);
 });

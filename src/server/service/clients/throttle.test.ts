@@ -1,34 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { AppliedQuota, ClientQuotas, QuotaKey } from "./client-quotas.ts";
-import type { ClientSession } from "./client-session.ts";
-import { ClientTable } from "./client-table.ts";
 import * as limits from "./limits.ts";
-import { sessionIn, SteppedClock } from "./testing/fixtures.ts";
+import { QuotaServer, RATE } from "./testing/fixtures.ts";
 import { QuotaTurn } from "./turn.ts";
 
-const RATE = 1_000;
-
-/** Each client id has a rate of its own. */
-class Server implements ClientQuotas {
-  version = 0;
-  readonly clock = new SteppedClock();
-  readonly table = new ClientTable({ quotas: this, clock: this.clock });
-  #rate: number | undefined = RATE;
-
-  quotaOf(_key: QuotaKey, _principal: string, bucket: string): AppliedQuota | undefined {
-    return this.#rate === undefined ? undefined : { bytesPerSecond: this.#rate, bucket };
-  }
-
-  setRate(rate: number | undefined): void {
-    this.#rate = rate;
-    this.version += 1;
-  }
-
-  session(clientId = "greedy"): ClientSession {
-    return sessionIn(this.table, clientId);
-  }
-
+class Server extends QuotaServer {
   /** Sends up to `countMax` appends, each as soon as the quota allows. */
   producer(bytes: number, countMax = Infinity): { count: number; readonly turn: QuotaTurn } {
     const client = this.session();
@@ -161,4 +137,15 @@ test("a default quota tracks a bounded number of ids, and keeps the one with the
     forgotten.throttle("producer_byte_rate"),
     server.session("first").throttle("producer_byte_rate"),
   );
+});
+
+test("a throttle with waiters is not dropped, even if it has the least debt", () => {
+  const server = new Server();
+  const throttles = server.table.throttles.producer_byte_rate;
+  server.producer(RATE + 1, 2);
+  const waited = throttles.of("", "greedy");
+  assert.equal(waited?.hasWaiters, true);
+  for (let at = 0; at < limits.quotaBucketsMax; at++) throttles.of("", `${at}`)?.charge(2 * RATE);
+  assert.ok(throttles.size < limits.quotaBucketsMax);
+  assert.equal(throttles.of("", "greedy"), waited);
 });

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import type { WorkRequest } from "#base";
 import type { ClientQuotas } from "./client-quotas.ts";
 import { ClientTable } from "./client-table.ts";
-import { sessionIn, SteppedClock } from "./testing/fixtures.ts";
-import { chargeOutputs, withinQuotas } from "./work-pace.ts";
+import { QuotaServer, RATE, sessionIn, SteppedClock } from "./testing/fixtures.ts";
+import { awaitQuotas, chargeOutputs, withinQuotas } from "./work-pace.ts";
 
 const BY_USER: ClientQuotas = {
   version: 0,
@@ -26,4 +27,35 @@ test("a worker cannot evade its user's quota for outputs by changing its client 
   assert.deepEqual([leasesOf("without-outputs"), leasesOf("first", "bob")], [1, 1]);
   clock.advance(10_000);
   assert.deepEqual([leasesOf("first"), leasesOf("second")], [1, 1]);
+});
+
+for (const ending of ["its time is over", "it is aborted"]) {
+  test(`a poll that waits for a quota leaves nothing behind when ${ending}`, async () => {
+    const server = new QuotaServer();
+    const client = server.session();
+    const outputs = [{ topic: "invoices", record: { value: Buffer.alloc(10 * RATE) } }];
+    const request = { results: [{ outputs }], maxLeases: 1, waitMs: 50 } as unknown as WorkRequest;
+    chargeOutputs(client, request);
+    const call = new AbortController();
+    const allowed = awaitQuotas(client, request, call.signal);
+    const waitedMs = ending === "it is aborted" ? 20 : 50;
+    server.clock.advance(waitedMs);
+    if (ending === "it is aborted") call.abort();
+    assert.equal((await allowed).maxLeases, 0);
+    assert.deepEqual([server.clock.timerCount, getEventListeners(call.signal, "abort")], [0, []]);
+    assert.equal(server.throttledMsLater(), waitedMs);
+  });
+}
+
+test("the outputs under an earlier quota do not delay a worker under a new one", () => {
+  let bucket = "earlier";
+  const quotas = { version: 0, quotaOf: () => ({ bytesPerSecond: RATE, bucket }) };
+  const client = sessionIn(new ClientTable({ quotas, clock: new SteppedClock() }), "worker");
+  const outputs = [{ topic: "invoices", record: { value: Buffer.alloc(10 * RATE) } }];
+  const request = { results: [{ outputs }], maxLeases: 1 } as unknown as WorkRequest;
+  chargeOutputs(client, request);
+  assert.equal(withinQuotas(client, request).maxLeases, 0);
+  bucket = "new";
+  quotas.version += 1;
+  assert.equal(withinQuotas(client, request).maxLeases, 1);
 });

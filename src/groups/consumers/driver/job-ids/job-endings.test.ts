@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { hashBytes } from "#base";
 import type { WorkResult } from "#base";
 import { later, send } from "../testing/delays.ts";
-import { KEY, resultOf, withRig } from "../testing/rig.ts";
+import { bytes, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import * as limits from "./limits.ts";
 
@@ -42,6 +43,26 @@ test("a result waits, and does not fail, if dead letters must be read to decide 
     reading.mock.restore();
     const log = rig.topics.partition({ topic: KEY.topic, partition: 0 });
     await rig.until(() => log?.highWatermark === 4, 100);
+  }));
+
+test("each redrive has its dead letters read, even after an earlier one", () =>
+  withRig(async (rig) => {
+    const jobs = await rig.consumers.jobs();
+    for (const [offset, key] of ["a", "b"].entries()) {
+      await rig.produce([key]);
+      await rig.report(resultOf(await rig.leaseOne(), "reject"));
+      await rig.until(() => rig.summary.deadRecords === 1);
+      await rig.consumers.table?.redrive(KEY);
+      const group = jobs.groupOf(KEY) ?? assert.fail();
+      const hasEnded = () => jobs.ends.hasEnded(group, 0, offset, hashBytes(bytes(key), 0, 1));
+      const reading = hasEnded();
+      assert.ok(reading instanceof Promise && hasEnded() === reading);
+      await reading;
+      assert.equal(hasEnded(), false);
+      const letter = await rig.leaseOne({ waitMs: 30_000 });
+      assert.equal(textOf(letter.records[0]?.key), key);
+      await rig.report(resultOf(letter));
+    }
   }));
 
 test("a topic whose many groups make reviews slow does not block the leader", (t) =>

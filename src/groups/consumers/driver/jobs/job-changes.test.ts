@@ -2,8 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMER_ORDERS, CONSUMERS_TOPIC, hashBytes, ProglogError } from "#base";
 import type { JobReport } from "#base";
+import { Delays } from "../delays/delays.ts";
+import { later, released, send } from "../testing/delays.ts";
 import { CALLER, cancelAll, statesOf } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
+import type { JobChanger } from "./job-changes.ts";
 
 const OUTPUTS = { outputs: [{ topic: "mail", record: { value: bytes("x") } }] };
 
@@ -94,6 +97,74 @@ test("a job is not cancelled without the feature level, or if it is leased while
     assert.deepEqual(await cancelAll(rig, 1), [false]);
     await rig.failOver({ allowCancellations: () => rig.leaseOne().then(() => undefined) });
     assert.deepEqual([await cancelAll(rig, 0), await statesOf(rig)], [[false], "active"]);
+  }));
+
+/** A caller that lacks only these permissions. */
+function callerWithout(...needs: Parameters<JobChanger["rejection"]>[0][]): JobChanger {
+  const rejection: JobChanger["rejection"] = (need) =>
+    needs.includes(need) ? new ProglogError("PERMISSION_DENIED", `needs ${need}`) : undefined;
+  return { ...CALLER, rejection };
+}
+
+for (const by of ["jobId", "receipt"] as const) {
+  test(`a cancellation by ${by} needs the permission for delayed records, and later for the group`, () =>
+    withRig(async (rig) => {
+      await rig.work();
+      const [a, b] = await send(
+        rig,
+        ["a", "b"].map((jobId) => later("job", { delayMs: 5, ...(by === "jobId" && { jobId }) })),
+      );
+      const first = by === "jobId" ? { jobId: "a" } : (a ?? assert.fail());
+      const second = by === "jobId" ? { jobId: "b" } : (b ?? assert.fail());
+      const jobs = await rig.consumers.jobs();
+      await assert.rejects(jobs.cancel(KEY, first, callerWithout("delayed")), /needs delayed/);
+      assert.equal((await jobs.stateOf(KEY, first, CALLER)).state, "waiting");
+      assert.equal(await jobs.cancel(KEY, first, callerWithout("group")), true);
+      await assert.rejects(jobs.cancel(KEY, first, callerWithout("either")), /needs either/);
+      rig.clock.advance(5);
+      await released(rig, 1);
+      await assert.rejects(jobs.cancel(KEY, second, callerWithout("group")), /needs group/);
+      assert.equal(await jobs.cancel(KEY, second, callerWithout("delayed")), true);
+    }));
+}
+
+test("a job that is released during its cancellation is cancelled in the group", (t) =>
+  withRig(async (rig) => {
+    await rig.work();
+    await send(rig, [later("job", { jobId: "a", delayMs: 5 })]);
+    const tooLate = async (): Promise<boolean> => {
+      rig.clock.advance(5);
+      await released(rig, 1);
+      return false;
+    };
+    t.mock.method(Delays.prototype, "cancelJob", tooLate, { times: 1 });
+    assert.equal(await (await rig.consumers.jobs()).cancel(KEY, { jobId: "a" }, CALLER), true);
+    assert.equal(await statesOf(rig), "cancelled");
+  }));
+
+test("a retry needs the permission for the group, and for the letters of a dead job", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    await rig.report(resultOf(await rig.leaseOne(), "reject"));
+    await rig.until(() => rig.summary.deadRecords === 1);
+    const jobs = await rig.consumers.jobs();
+    for (const need of ["group", "letters"] as const) {
+      await assert.rejects(jobs.retry(KEY, { offset: 0 }, callerWithout(need)), {
+        message: `needs ${need}`,
+      });
+    }
+    assert.equal(await statesOf(rig), "dead");
+  }));
+
+test("changes whose entry is not stored fail together", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    await rig.work();
+    const jobs = await rig.consumers.jobs();
+    const lost = () => Promise.reject(new ProglogError("NOT_LEADER", "deposed"));
+    t.mock.method(rig.topics, "appendAll", lost);
+    const changes = [0, 1].map((offset) => jobs.cancel(KEY, { offset }, CALLER));
+    await Promise.all(changes.map((change) => assert.rejects(change, ProglogError)));
   }));
 
 test("a job whose result waits for room is active", (t) =>

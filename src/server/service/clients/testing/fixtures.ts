@@ -1,12 +1,17 @@
 import { PassThrough } from "node:stream";
+import type { AppliedQuota, ClientQuotas, QuotaKey } from "../client-quotas.ts";
 import type { ClientSession } from "../client-session.ts";
-import type { ClientTable } from "../client-table.ts";
+import { ClientTable } from "../client-table.ts";
 import type { ThrottleClock } from "../throttle.ts";
 
 /** Runs each timer at its exact time, including those that other timers set. */
 export class SteppedClock implements ThrottleClock {
   #nowMs = 0;
   readonly #timers = new Set<{ readonly atMs: number; readonly callback: () => void }>();
+
+  get timerCount(): number {
+    return this.#timers.size;
+  }
 
   monotonic(): number {
     return this.#nowMs;
@@ -34,4 +39,33 @@ export class SteppedClock implements ThrottleClock {
 /** A session on a connection of its own. */
 export function sessionIn(table: ClientTable, clientId: string, principal = ""): ClientSession {
   return table.connectionOf(new PassThrough()).session(principal, clientId);
+}
+
+export const RATE = 1_000;
+
+/** A client table in which each client id has both quotas, at first with `RATE` bytes per second. */
+export class QuotaServer implements ClientQuotas {
+  version = 0;
+  readonly clock: SteppedClock = new SteppedClock();
+  readonly table: ClientTable = new ClientTable({ quotas: this, clock: this.clock });
+  #rate: number | undefined = RATE;
+
+  quotaOf(_key: QuotaKey, _principal: string, bucket: string): AppliedQuota | undefined {
+    return this.#rate === undefined ? undefined : { bytesPerSecond: this.#rate, bucket };
+  }
+
+  setRate(rate: number | undefined): void {
+    this.#rate = rate;
+    this.version += 1;
+  }
+
+  session(clientId = "greedy"): ClientSession {
+    return sessionIn(this.table, clientId);
+  }
+
+  /** Lets a minute pass, and returns the total time for which the busiest client has counted as throttled. */
+  throttledMsLater(): number | undefined {
+    this.clock.advance(60_000);
+    return this.table.list()[0]?.total.throttledMs;
+  }
 }

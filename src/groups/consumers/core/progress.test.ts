@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as limits from "./limits.ts";
+import { setProgress } from "./progress.ts";
+import { Fixture, POLL } from "./testing/fixture.ts";
+
+test("progress frees its memory when it is replaced, its record finishes, or its lease expires", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [1, 1, 1];
+  const [lease = assert.fail()] = fixture.lease({ runRecords: 3 });
+  const lane = fixture.group.partitions[0]?.lanes.get(1) ?? assert.fail();
+  const { progressChars } = fixture.core.context;
+  const each = limits.progressOverheadChars + 1;
+  for (const text of ["100", "1"]) for (const offset of [0, 1, 2]) setProgress(lane, offset, text);
+  assert.equal(progressChars.total, 3 * each);
+  fixture.report(lease, "done", 0);
+  setProgress(lane, 0, "1");
+  assert.deepEqual([...(lane.progress?.keys() ?? []), progressChars.total], [1, 2, 2 * each]);
+  fixture.pass(POLL.leaseMs);
+  setProgress(lane, 1, "1");
+  assert.deepEqual([lane.progress, progressChars.total], [undefined, 0]);
+});
