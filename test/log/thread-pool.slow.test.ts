@@ -12,6 +12,13 @@ import { saltedPassword } from "../../src/server/auth/users.ts";
 import { fileChunks } from "../../src/storage/archive/stores/files.ts";
 import { inflateWhole } from "../../src/storage/compression/inflate.ts";
 import { type IoFlow, scheduled } from "../../src/threads/index.ts";
+import { poolThreadsOf } from "../../src/threads/io-pool.ts";
+import { twoWriteThreadsFrom } from "../../src/threads/limits.ts";
+import { until } from "../support/until.ts";
+
+const POOL_THREADS = poolThreadsOf(process.env["UV_THREADPOOL_SIZE"]);
+/** The other threads are reserved for writes. */
+const SCHEDULED_THREADS = POOL_THREADS - (POOL_THREADS < twoWriteThreadsFrom ? 1 : 2);
 
 test("appends, rolls, votes and truncations complete while every other kind of call waits for a thread", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "proglog-pool-"));
@@ -33,7 +40,15 @@ test("appends, rolls, votes and truncations complete while every other kind of c
     "compute",
     ...Array.from({ length: 1_024 }, () => "client" as const),
   ];
-  for (const kind of kinds) void scheduled({ kind }, () => hanging);
+  t.after(release);
+  let heldThreads = 0;
+  const hold = (): Promise<void> => {
+    heldThreads++;
+    return hanging;
+  };
+  for (const kind of kinds) void scheduled({ kind }, hold);
+  // The log's background work may still have a thread, which it would pass on to one of the calls below.
+  await until(() => heldThreads >= SCHEDULED_THREADS);
   const others = {
     default: log.read(0),
     topic: log.topic("orders").read(0),
