@@ -2,9 +2,11 @@ import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { largestMapAfter } from "../../test/support/largest-map.ts";
 import { silentObserver, systemClock } from "#base";
 import type { Fields } from "#base";
 import { ConnectionSlots } from "#cluster/transport";
+import * as baseLimits from "../base/limits.ts";
 import { ConnectionShares } from "./connection-shares.ts";
 import * as limits from "./limits.ts";
 
@@ -58,9 +60,12 @@ class Server {
     return opened;
   }
 
-  makeIdle(connections: readonly Connection[]): void {
+  makeIdle(
+    connections: readonly Connection[],
+    afterMs: number = limits.idleConnectionsScanMs,
+  ): void {
     for (const connection of connections) connection.isIdle = true;
-    this.#nowMs += limits.idleConnectionsScanMs;
+    this.#nowMs += afterMs;
   }
 }
 
@@ -178,4 +183,35 @@ test("a login does not bypass the user's share", () => {
   const last = server.open({ subject: null }) ?? assert.fail();
   assert.equal(server.shares.admit(last, "ann"), false);
   assert.equal(server.shares.identify(last, "app"), false);
+});
+
+test("the limit on swaps starts again after each idle period", () => {
+  const server = new Server(3 * limits.connectionSwapsMax);
+  const leaked = server.fill(() => ({}));
+  for (let period = 0; period < 2; period++) {
+    server.makeIdle(leaked, baseLimits.connectionIdleMs);
+    assert.equal(server.fill(() => ({})).length, limits.connectionSwapsMax);
+  }
+});
+
+test("evicted connections that have closed leave their place to one that is still closing", async () => {
+  const server = new Server(100);
+  const [slow = assert.fail(), ...others] = server.fill(() => ({}));
+  server.makeIdle([slow, ...others]);
+  for (let count = 0; count < 2 * limits.closingConnectionsMax; count++) {
+    assert.ok(server.open());
+    for (const other of others) if (other.isEvicted) other.destroy();
+    await nextTurn();
+  }
+  assert.deepEqual([slow.isEvicted, slow.destroyed], [true, false]);
+});
+
+test("closed connections and their clients take no memory", () => {
+  const server = new Server(1_000);
+  const entries = largestMapAfter(() => {
+    const opened = Array.from({ length: 100 }, (_, at) => server.open({ host: `${at}` }));
+    assert.equal(server.slots.free, 900);
+    for (const connection of opened) connection?.emit("close");
+  });
+  assert.equal(entries, 0);
 });

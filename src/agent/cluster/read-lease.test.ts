@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
+import { largestMapAfter } from "../../../test/support/largest-map.ts";
 import { ProglogError, sleep } from "#base";
 import type { ConfigurationMember } from "#base";
 import type { PeerCalls } from "#cluster/transport";
@@ -350,4 +351,13 @@ test("the leader keeps a silent follower's grant for its whole time, while other
   b.isReachable = false;
   await world.pass(limits.readLeaseMs);
   assert.equal(await world.msOf(a.grants?.settle()), limits.grantedLeaseMs - limits.readLeaseMs);
+});
+
+test("the leader deletes the expired grants of servers that have left", async () => {
+  const { world, a, b } = await clusterOf("rack", "rack", "rack", "rack");
+  assert.deepEqual(chosenBy(a), ["s2", "s3", "s4"]);
+  world.voters = [a, b];
+  await world.pass(limits.grantedLeaseMs + STEP_MS);
+  const entries = largestMapAfter(() => b.follow(a, b.consensus.term));
+  assert.ok(entries > 0 && entries <= world.voters.length, `${entries} entries`);
 });

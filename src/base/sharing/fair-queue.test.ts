@@ -124,3 +124,13 @@ test("each connection's items stay in order, and `peek` names the item that `shi
   });
   fc.assert(property, { numRuns: 50 });
 });
+
+test("a queue that has run empty gives newcomers their full credit again", () => {
+  const queue = new Queue();
+  for (let round = 0; round < 2; round++) {
+    queue.send("busy", 1, 2);
+    for (let at = 0; at < 3; at++) queue.send(`new ${at}`, 1, 1);
+    const order = Array.from({ length: 4 }, () => queue.shift()?.from);
+    assert.deepEqual(order, ["new 0", "new 1", "busy", "new 2"]);
+  }
+});

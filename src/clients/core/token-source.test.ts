@@ -198,6 +198,54 @@ test("a replacement that only an idle stream has used gets its own patience", as
   assert.equal((await call(INVALID)).error?.retryable, true);
 });
 
+test("a rejected token that works again needs no renewal, and resets the pause", async () => {
+  const { call, seen, pass } = rig(() => SAME);
+  await call();
+  for (let count = 0; count < 5; count++) {
+    await call(INVALID);
+    pass(limits.tokenPauseMsMax);
+  }
+  await call();
+  const askedAfter = async (ms: number): Promise<number> => {
+    const { asked } = seen;
+    pass(ms);
+    await call();
+    return seen.asked - asked;
+  };
+  assert.equal(await askedAfter(limits.tokenPauseMsMax), 0);
+  assert.deepEqual([await askedAfter(3_600_000), await askedAfter(limits.tokenPauseMsMin)], [1, 1]);
+});
+
+test("a rejection resets the pause that fruitless renewals have lengthened", async () => {
+  const { call, seen, pass } = rig(() => SAME);
+  for (let count = 0; count < 5; count++) {
+    await call();
+    pass(3_600_000);
+  }
+  await call(ENDED);
+  const { asked } = seen;
+  await call(INVALID);
+  pass(limits.tokenPauseMsMin);
+  await call();
+  assert.equal(seen.asked, asked + 2);
+});
+
+test("a late token does not replace a newer one", async () => {
+  const late = new Deferred<string>();
+  const { call, seen, pass } = rig((): string | Promise<string> =>
+    seen.asked === 1 ? late.promise : SAME,
+  );
+  const waiting = call();
+  await nextTurn();
+  pass(limits.tokenTimeoutMs);
+  await assert.rejects(waiting);
+  pass(limits.tokenPauseMsMax);
+  await call();
+  late.resolve(jwt());
+  await nextTurn();
+  assert.equal((await call()).sent, SAME);
+});
+
 test("a fixed token's rejection is final", async () => {
   const { call } = rig(jwt());
   await call();

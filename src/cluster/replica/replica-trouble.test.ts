@@ -18,6 +18,7 @@ import {
   rejects,
   startFixture,
 } from "./testing/harness.ts";
+import { CommitWindow } from "./turns/commit-window.ts";
 
 // --- failures -------------------------------------------------------------------------------------
 
@@ -71,6 +72,22 @@ test("on a full disk the group is refused, and appends continue when there is sp
   assert.deepEqual([answer.baseOffset, answer.term], [0, 2], "a new leadership, as after a crash");
   const again = await replica.appends.append(record, { stamp });
   assert.deepEqual([again.baseOffset, again.duplicate], [1, false]);
+});
+
+test("the appends that a full disk has refused do not keep the commit window closed", async (t) => {
+  const { disk, replica } = await startFixture();
+  const rounds = t.mock.method(CommitWindow.prototype, "sent").mock;
+  disk.holds = "write";
+  const refused = rejects(replica.appends.append(record), "RESOURCE_EXHAUSTED", true);
+  await disk.held();
+  const window = rounds.calls[0]?.this as CommitWindow;
+  assert.ok(window.roomBytes < window.bytesMax);
+  const clears = t.mock.method(window, "clear").mock;
+  disk.fail("ENOSPC");
+  disk.resume();
+  await refused;
+  for (let count = 0; count < 2; count++) await replica.appends.append(record);
+  assert.deepEqual([clears.callCount(), window.roomBytes], [1, window.bytesMax]);
 });
 
 test("a diverged replica stays diverged when a full disk restarts its core", async () => {

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { InFlightAppends } from "#server/service";
@@ -83,4 +84,17 @@ test("a timeout ends the wait of its batches, and the end of the connection that
   queue.close();
   await nextTurn();
   assert.equal(log.begun.at(-1), "later");
+});
+
+test("a batch that has stopped waiting listens neither to its timeout nor to the pool", async (t) => {
+  const log = new Log();
+  const queue = new AppendQueue(log.pool);
+  const { signal } = new AbortController();
+  const waits = t.mock.method(log.pool, "wait").mock;
+  log.send(queue, ["first", "second"], streamInFlightBytesMax, signal);
+  const [waiting = assert.fail()] = waits.calls[0]?.arguments ?? [];
+  const resume = t.mock.method(waiting, "resume").mock;
+  queue.close();
+  await log.commit(2);
+  assert.deepEqual([getEventListeners(signal, "abort"), resume.callCount()], [[], 0]);
 });

@@ -84,3 +84,14 @@ test("no timer outlives the requests of a closed connection, or those of a repla
   timeouts.close();
   assert.equal(running(), 0);
 });
+
+test("a request with a shorter timeout replaces the running timer", (t) => {
+  stopClock(t);
+  const started = t.mock.method(globalThis, "setTimeout").mock;
+  const cleared = t.mock.method(globalThis, "clearTimeout").mock;
+  const timeouts = new Timeouts();
+  timeouts.join(30_000).leave();
+  timeouts.join(10);
+  assert.equal(started.callCount(), 2);
+  assert.equal(cleared.calls.at(-1)?.arguments[0], started.calls[0]?.result);
+});

@@ -755,3 +755,19 @@ test("each new progress is sent once and soon, but not after its record has ende
   records[1]?.progress(3);
   assert.deepEqual(await sent(), ["3"]);
 });
+
+test("a worker that has ended leaves no timer for its progress", async (t) => {
+  const script = new Script();
+  const { handler, records, ends } = gated();
+  const run = script.consumer.run(handler, { concurrency: 1 });
+  await (await script.call()).answer([lease("a", 0)]);
+  const cancel = t.mock.fn();
+  const { mock } = t.mock.method(script.clock, "after", () => cancel, { times: 1 });
+  records[0]?.progress(1);
+  assert.equal(mock.calls[0]?.arguments[0], limits.jobProgressMs);
+  void script.consumer.close();
+  ends[0]?.resolve();
+  await (await script.call()).answer();
+  await run;
+  assert.equal(cancel.mock.callCount(), 1);
+});

@@ -107,3 +107,27 @@ test("the entries of a sparse snapshot count as progress", () => {
   cluster.pace.fetched(2, [ENTRY, ENTRY, ENTRY]);
   assert.equal(Math.round(cluster.pace.creditBytes / ENTRY.payload.length), 2);
 });
+
+test("a change of leadership forgets the joiners", () => {
+  const cluster = new Cluster();
+  assert.ok(cluster.run(2_000, 1) < 0.5);
+  cluster.pace.clear();
+  assert.deepEqual([cluster.pace.creditBytes, cluster.pace.slowedFor], [Infinity, []]);
+});
+
+test("a joiner repays an advance of credit only once", () => {
+  const cluster = new Cluster();
+  const { pace } = cluster;
+  const earned = (): number => {
+    const before = pace.creditBytes;
+    pace.fetched(2, [ENTRY]);
+    return Math.round(pace.creditBytes - before);
+  };
+  cluster.run(1_000, 0);
+  earned();
+  const full = earned();
+  pace.appended([ENTRY, ENTRY]);
+  cluster.run(100, 0);
+  assert.ok(earned() < full);
+  assert.equal(earned(), full);
+});

@@ -72,3 +72,15 @@ test("a client gets more time while many handshakes are in progress", () => {
   };
   assert.deepEqual([100, 1_128, 10_000].map(timeoutMsWith), [5_000, 15_000, 60_000]);
 });
+
+test("a handshake no longer counts once it is complete or its connection has closed", () => {
+  const { slots, take } = fullServer();
+  const counts: number[] = [];
+  slots.onFull((handshakeCount) => counts.push(handshakeCount));
+  const settled = take("a") ?? assert.fail();
+  const closed = take("a") ?? assert.fail();
+  slots.settle(settled);
+  closed.emit("close");
+  take("a");
+  assert.deepEqual(counts, [0, 1, 0]);
+});

@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { largestMapAfter } from "../../../../test/support/largest-map.ts";
 import type { TopicSettings } from "#base";
-import { assignedTopicsIn } from "./assigned-topics.ts";
+import { AssignedTopics, assignedTopicsIn } from "./assigned-topics.ts";
+import type { StoredMembers } from "./assigned-topics.ts";
+import { decodeEntry } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
 import { topicsInAssignment } from "./subscription.ts";
 import { GroupTable } from "./table.ts";
@@ -177,4 +180,57 @@ test("a truncated assignment yields its complete topics", () => {
     const expected = length < assignment("a").length ? [] : ["a"];
     assert.deepEqual(topicsInAssignment(bytes.subarray(0, length)), expected);
   }
+});
+
+/** A table of its own, and the stored form of a classic group that is assigned `orders`. */
+function tableAndClassicGroup() {
+  const lab = labWith();
+  lab.isSlow = true;
+  joinClassic(lab);
+  const entries = lab.entries.map(({ payload }) => decodeEntry(payload));
+  const classic: StoredMembers = entries.findLast((entry) => "group" in entry) ?? assert.fail();
+  const table = new AssignedTopics(lab.known);
+  const orders = lab.known.named("orders") ?? assert.fail();
+  return { lab, table, classic, readers: () => table.groupIdsIn(orders) };
+}
+
+test("each vacated topic expires at its own time, counted from its latest departure", () => {
+  const { lab, table } = tableAndClassicGroup();
+  table.vacate("g", 7, 0);
+  table.vacate("g", 8, 10);
+  table.vacate("g", 7, 20);
+  const heldAt = (ms: number): readonly number[] => {
+    const nowMs = limits.groupVacatedHoldMs + ms;
+    if (table.takeDue(nowMs) === "g") table.expire("g", nowMs);
+    return table.heldBy("g");
+  };
+  assert.deepEqual([9, 10].map(heldAt), [[8, 7], [7]]);
+  lab.topics.delete("orders");
+  assert.deepEqual(table.heldBy("g"), []);
+  heldAt(20);
+  assert.deepEqual([...table.groupIds], []);
+});
+
+test("an assignment ends the topic's hold, and is itself ended by the other protocol or a deletion", () => {
+  const { table, classic, readers } = tableAndClassicGroup();
+  table.vacate("g", 7, 0);
+  table.assign("g", classic);
+  assert.deepEqual([readers(), table.heldBy("g")], [["g"], []]);
+  table.delete("g");
+  assert.deepEqual(readers(), []);
+  table.assign("g", classic);
+  assert.deepEqual(readers(), ["g"]);
+  assert.deepEqual([table.assign("g", { ...classic, changes: [] }), readers()], [[7], []]);
+});
+
+test("groups without assignments take no memory", () => {
+  const { table, classic, readers } = tableAndClassicGroup();
+  const groupIds = Array.from({ length: 100 }, (_, at) => `g${at}`);
+  const entries = largestMapAfter(() => {
+    for (const id of groupIds) table.assign(id, classic);
+    assert.deepEqual(readers(), groupIds);
+    for (const id of groupIds) table.assign(id, { ...classic, changes: [] });
+  });
+  // Each call leaves a temporary map with one entry.
+  assert.ok(entries <= 1, `${entries} entries`);
 });

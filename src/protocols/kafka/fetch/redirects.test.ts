@@ -65,3 +65,25 @@ test("a partition that keeps returning is noticed while the samples are full", (
   const damaged = { highWatermark: 1 };
   assert.deepEqual([redirects(damaged, 0, 1), redirects(damaged, 0, 2)], [true, false]);
 });
+
+test("after its stay on the leader, a client gets another redirect at the same offset", () => {
+  const redirects = leader();
+  const partition = { highWatermark: 100 };
+  assert.deepEqual(
+    [0, 1, 1 + stayMs].map((nowMs) => redirects(partition, 0, nowMs)),
+    [true, false, true],
+  );
+});
+
+test("a full table of samples drops the least recently redirected partition once that is old", () => {
+  const redirects = leader();
+  const [renewed, oldest, ...others] = Array.from({ length: kafkaRedirectSamplesMax }, () => ({
+    highWatermark: 9,
+  }));
+  assert.ok(renewed && oldest);
+  for (const partition of [renewed, oldest, ...others]) redirects(partition, 0, 0);
+  redirects(renewed, 1, 1);
+  redirects({ highWatermark: 9 }, 0, stayMs);
+  assert.equal(redirects(oldest, 0, stayMs), true, "its sample is gone");
+  assert.equal(redirects(renewed, 1, stayMs), false, "its sample has stayed");
+});

@@ -149,3 +149,27 @@ test("a throttle with waiters is not dropped, even if it has the least debt", ()
   assert.ok(throttles.size < limits.quotaBucketsMax);
   assert.equal(throttles.of("", "greedy"), waited);
 });
+
+test("a turn also waits for a read that is charged late, and for the debt since a cancelled turn", (t) => {
+  for (const isAfterCancelled of [false, true]) {
+    const server = new Server();
+    const { clock } = server;
+    const client = server.session();
+    client.consumed("orders", 2 * RATE);
+    const onReady = t.mock.fn();
+    const turn = new QuotaTurn(client, "consumer_byte_rate", onReady);
+    turn.take();
+    clock.advance(500);
+    if (isAfterCancelled) {
+      turn.cancel();
+      client.throttle("consumer_byte_rate")?.charge(RATE);
+      turn.take();
+    } else {
+      client.consumed("orders", RATE);
+    }
+    clock.advance(1_499);
+    assert.equal(onReady.mock.callCount(), 0);
+    clock.advance(1);
+    assert.equal(onReady.mock.callCount(), 1);
+  }
+});

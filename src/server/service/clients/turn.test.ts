@@ -64,23 +64,3 @@ test("`cancel` keeps the turn of a waiting poll, which then leaves no timer or l
   assert.deepEqual([clock.timerCount, getEventListeners(signal, "abort")], [0, []]);
   assert.equal(await wait, true);
 });
-
-test("a turn also waits for a read that is charged late, and for the debt since a cancelled turn", (t) => {
-  for (const isAfterCancelled of [false, true]) {
-    const { client, clock } = clientInDebt();
-    const onReady = t.mock.fn();
-    const turn = new QuotaTurn(client, "consumer_byte_rate", onReady);
-    turn.take();
-    if (isAfterCancelled) {
-      turn.cancel();
-      client.throttle("consumer_byte_rate")?.charge(RATE);
-      turn.take();
-    } else {
-      client.consumed("orders", RATE);
-    }
-    clock.advance(1_999);
-    assert.equal(onReady.mock.callCount(), 0);
-    clock.advance(1);
-    assert.equal(onReady.mock.callCount(), 1);
-  }
-});

@@ -41,3 +41,14 @@ test("a release resumes the oldest waiting append whose client is within its sha
   await nextTurn();
   assert.deepEqual(resumed, ["first"]);
 });
+
+test("each release can resume an append, but no append is resumed twice", async () => {
+  const inFlight = filled();
+  const resumed: string[] = [];
+  for (const [at, name] of ["first", "second"].entries()) {
+    inFlight.wait({ sender: from(name), resume: () => void resumed.push(name) });
+    inFlight.release(from(`busy${at}`), MiB);
+    await nextTurn();
+  }
+  assert.deepEqual(resumed, ["first", "second"]);
+});

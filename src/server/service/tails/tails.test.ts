@@ -17,6 +17,7 @@ import {
   systemClock,
 } from "#base";
 import { CONSUME_RESPONSES } from "../../../protocols/grpc/consume-stream.ts";
+import { QuotaServer, RATE } from "../clients/testing/fixtures.ts";
 import { readRecord } from "../consume.ts";
 import * as limits from "../limits.ts";
 import { BATCHES } from "./page.ts";
@@ -415,4 +416,21 @@ test("waiting for an offset ends by a commit, a signal, a shutdown, or the limit
   await assert.rejects(tails.waitFor(9), goodbye);
   assert.throws(() => tails.follow(sink, records), goodbye);
   assert.equal(listeners, 0);
+});
+
+test("each chunk needs a turn of its client's quota, and a closed stream gives its turn up", async () => {
+  const log = await ServedLog.start();
+  const server = new QuotaServer();
+  const client = server.session();
+  const changes: boolean[] = [];
+  const setThrottled = (isThrottled: boolean): void => void changes.push(isThrottled);
+  const sink = Object.assign(new Sink(), { client, setThrottled });
+  for (let count = 0; count < 2; count++) await log.append({ value: Buffer.alloc(3 * RATE) });
+  const stream = new Tails(log).of(log.reader).follow(sink, records);
+  await sink.until(1);
+  await settle();
+  assert.deepEqual([sink.offsets, changes], [[0], [true]]);
+  stream.close();
+  assert.equal(client.throttle("consumer_byte_rate")?.hasWaiters, false);
+  assert.deepEqual(changes, [true, false]);
 });

@@ -3,8 +3,9 @@ import { test } from "node:test";
 import { hashBytes } from "#base";
 import type { WorkResult } from "#base";
 import { later, send } from "../testing/delays.ts";
-import { bytes, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
+import { bytes, DEAD_TOPIC, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { JobEndings } from "./job-endings.ts";
 import * as limits from "./limits.ts";
 
 /** Lets each group finish the job "done" and reject a later one. Returns a result that uses that id again. */
@@ -64,6 +65,54 @@ test("each redrive has its dead letters read, even after an earlier one", () =>
       await rig.report(resultOf(letter));
     }
   }));
+
+for (const removal of ["deleted", "erased"]) {
+  test(`a redriven job has ended once its dead letter is ${removal}`, () =>
+    withRig(async (rig) => {
+      await rig.produce(["a"]);
+      await rig.report(resultOf(await rig.leaseOne(), "reject"));
+      await rig.until(() => rig.summary.deadRecords === 1);
+      await rig.consumers.table?.redrive(KEY);
+      const jobs = await rig.consumers.jobs();
+      const group = jobs.groupOf(KEY) ?? assert.fail();
+      const hasEnded = () => jobs.ends.hasEnded(group, 0, 0, hashBytes(bytes("a"), 0, 1));
+      await hasEnded();
+      assert.equal(hasEnded(), false);
+      const letters = { topic: DEAD_TOPIC, partition: 0 };
+      if (removal === "deleted") await rig.replica.retention.removeBefore(letters, 1);
+      else await rig.replica.eraser.eraseRecords(letters, { from: 0, to: 1 });
+      assert.equal(hasEnded(), true);
+    }));
+}
+
+test("a delayed job below the floor is gone, even if the log has forgotten its erasure", () => {
+  const records = { reader: { isErased: () => false }, table: { floor: { atMs: 10 } } };
+  const endings = new JobEndings({} as never, KEY.topic, records as never);
+  const job = { stage: "delayed", partition: 0, offset: 0, keyHash: 0, holdsId: true } as const;
+  assert.deepEqual(
+    [9, 10].map((atMs) => endings.of({ ...job, atMs })),
+    ["gone", "unfinished"],
+  );
+});
+
+test("the groups of a topic's deleted predecessor hold no id", () => {
+  const log = { topicId: 2, lowestOffset: 0, isErased: () => false };
+  const host = {
+    deps: { topics: { partition: () => log }, kafkaGroups: { behind: () => undefined } },
+    groups: { reading: () => [{ topicId: 1 }, { topicId: 2 }] },
+    progress: { hasEnded: ({ topicId }: { topicId: number }) => topicId === 2 },
+  };
+  const endings = new JobEndings(host as never, KEY.topic, {} as never);
+  const job = {
+    stage: "appended",
+    partition: 0,
+    offset: 0,
+    keyHash: 0,
+    holdsId: true,
+    atMs: 0,
+  } as const;
+  assert.equal(endings.of(job), "ended");
+});
 
 test("a topic whose many groups make reviews slow does not block the leader", (t) =>
   withRig(async (rig) => {

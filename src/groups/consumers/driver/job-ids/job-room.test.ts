@@ -6,7 +6,8 @@ import type { Attachments } from "../attachments.ts";
 import * as driverLimits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 import { later, send } from "../testing/delays.ts";
-import { withRig } from "../testing/rig.ts";
+import { CALLER } from "../testing/jobs.ts";
+import { KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import { JobRoom } from "./job-room.ts";
 import type { JobRows } from "./job-rows.ts";
@@ -29,6 +30,20 @@ test("a deleted topic gives its share of the ids back", () =>
     rig.clock.advance(1_000);
     await rig.work({ topic: "other" });
     assert.equal((await fill(rig, "other")).length, 14);
+  }));
+
+test("the rows of a deleted topic displace no ended job of another topic", () =>
+  withRig(async (rig) => {
+    await rig.failOver(FEW_IDS);
+    await fill(rig, "other");
+    await rig.deleteTopic("other");
+    await rig.pass(1_000);
+    await fill(rig, "orders");
+    await rig.report(...(await rig.lease({ maxLeases: 14 })).map((lease) => resultOf(lease)));
+    await rig.pass(1_000);
+    await rig.pass(1_000);
+    const jobs = await rig.consumers.jobs();
+    assert.equal((await jobs.stateOf(KEY, { jobId: "0" }, CALLER)).state, "finished");
   }));
 
 /** A room that one topic fills. A review of its rows takes 5 ms, and finds no ended job. */

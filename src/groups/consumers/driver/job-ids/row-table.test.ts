@@ -55,3 +55,13 @@ test("a row has the documented bytes", () => {
   assert.equal(encodeRow(row).toString("hex"), hex);
   assert.deepEqual(decodeRow(Buffer.from(hex, "hex"), 0), row);
 });
+
+test("a row counts only in the list that it is in", () => {
+  const table = new RowTable(2, 1);
+  const slot = table.put(Buffer.alloc(16), 0, 0);
+  const sizes = () => [table.sizeOf(0), table.sizeOf(1)];
+  table.move(slot, 1, 0);
+  assert.deepEqual(sizes(), [0, 1]);
+  table.remove(slot);
+  assert.deepEqual(sizes(), [0, 0]);
+});
