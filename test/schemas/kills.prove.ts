@@ -8,7 +8,10 @@ import { cleanEnvironment } from "../support/program.ts";
 import { until } from "../support/until.ts";
 import { AgentProcess } from "../system/support/agent.ts";
 import { startReleased } from "../system/upgrade/upgrade-run.ts";
-import { assertNothingDecoded, assertSchemasRefused } from "../system/upgrade/upgrade-schemas.ts";
+import {
+  assertNothingDecoded,
+  assertSchemasRefused,
+} from "../system/upgrade/features/early-schemas.ts";
 import { installRelease, PRESENT, replaceAll } from "../system/upgrade/upgrade.ts";
 import { Ledger } from "./ledger.ts";
 import { RegistryApi } from "./registry-api.ts";

@@ -5,8 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { limits, seededRandom } from "../../../src/base/index.ts";
+import { seededRandom } from "../../../src/base/index.ts";
 import * as browser from "../../../src/clients/browser/index.ts";
 import { connect, ProglogError } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
@@ -20,6 +19,8 @@ const RUNS = ["new", "old", "new", "new", "old", "new", "new", "new"];
 const ORDERS = ["key", "partition", "none"] as const;
 /** Steps are random, so some lack a letter or a dead-letter queue, or collide with a redrive. */
 const EXPECTED = ["UNKNOWN_LOG", "INVALID_ARGUMENT", "GROUP_IN_USE"];
+const RECORD = { value: "job" };
+const LATER = { delayMs: 3_600_000 };
 
 /** A topic, and a group with the same name. */
 class Queue {
@@ -174,32 +175,30 @@ test("0.7.0 opens a log that this version has restored, and ignores receipts", a
   }
 });
 
-test("0.7.0 rejects job ids, ignores progress, and cannot name delayed jobs", async (t) => {
+test("a restore keeps the ids in its backup, and mistakes no lost job for a new one", async (t) => {
   const folder = makeFolder(t);
-  const { main } = installRelease(folder, "0.7.0");
-  await using server = new AgentProcess({ dataDir: join(folder, "data"), main });
-  await using node = connect(await server.ready);
-  const web = browser.connect(`http://${await server.ready}`);
-  const upgrade = /jobId .*newer than 0\.7\.0/;
-  const job = { value: "job" };
-  for (const [name, client] of Object.entries({ node, web })) {
-    await client.createTopic(name);
-    const jobs = client.topic(name) as browser.HttpLog;
-    for (const others of [{}, { delayMs: 0 }, { dedupeId: "a" }]) {
-      await assert.rejects(jobs.produce(job, { jobId: "a", ...others }), upgrade);
-    }
-    const result = await jobs.produce(job, { dedupeId: "a" });
-    assert.deepEqual(await jobs.waitForJob("g", result), { state: "unknown" });
-    await assert.rejects(jobs.jobState("g", { jobId: "a" }), upgrade);
-    await assert.rejects(jobs.waitForJob("g", { jobId: "a" }), upgrade);
-    await assert.rejects(jobs.cancelJob("g", { offset: 0 }), { code: "UNKNOWN_METHOD" });
-    await jobs.consumer("g", { follow: false }).run(async (record) => {
-      record.progress(1);
-      await sleep(2 * limits.jobProgressMs);
-    });
-    assert.equal((await jobs.jobState("g", { offset: 0 })).state, "finished");
-    const chaining = jobs.consumer("h").run((record) => record.produce(name, job, { jobId: "b" }));
-    await assert.rejects(chaining, upgrade);
-    assert.equal((await jobs.offsets()).next, 1);
-  }
+  const backup = join(folder, "backup");
+  const dataDir = join(folder, "restored");
+  await using original = new AgentProcess({ dataDir: join(folder, "data") });
+  await using before = connect(await original.ready);
+  const addThree = (jobs: ReturnType<typeof before.topic>, id: string) =>
+    Promise.all([
+      jobs.produce(RECORD, { jobId: id }),
+      jobs.produce(RECORD, { jobId: `later ${id}`, ...LATER }),
+      jobs.produce(RECORD, { id, dedupeId: id, ...LATER }),
+    ]);
+  const kept = await addThree(before.topic("jobs", { create: true }), "kept");
+  await succeeds(["backup", backup, "--address", await original.ready]);
+  const lost = await addThree(before.topic("jobs"), "lost");
+  await succeeds(["restore", backup, "--data-dir", dataDir]);
+  await using restored = new AgentProcess({ dataDir });
+  await using after = connect(await restored.ready);
+  const jobs = after.topic("jobs");
+  assert.deepEqual(
+    await addThree(jobs, "kept"),
+    kept.map((job) => ({ ...job, duplicate: true })),
+  );
+  for (const { duplicate } of await addThree(jobs, "lost")) assert.equal(duplicate, false);
+  for (const job of kept) assert.equal((await jobs.jobState("g", job)).state, "waiting");
+  for (const job of lost) assert.equal((await jobs.jobState("g", job)).state, "unknown");
 });

@@ -7,6 +7,7 @@ import { KafkaProgram } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
+import type { Check } from "./features/feature.ts";
 import { HOLD, isAtLeast, PRESENT, replaceAll, retryOnRelease, VersionClient } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
@@ -15,9 +16,6 @@ const FLAGS = ["--segment-bytes", "64KiB", "--kafka-group-delay", "0"];
 
 /** The clients' pause between appends, except while a server is replaced. At full speed, they occupy a core. */
 const REST_MS = 150;
-
-/** Gets the server that was just replaced, and those that wait for their turn. */
-type Check = (at: number, rest: readonly number[]) => Promise<void>;
 
 export interface UpgradePlan {
   readonly released: Version;

@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { ProglogError } from "../../../src/base/index.ts";
+import type { Client, connect } from "../../../src/clients/node/index.ts";
 import { installOffline } from "../../support/package.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
@@ -53,6 +55,12 @@ export function installRelease(folder: string, version: Release): Version {
   const main = join(dist, "cli", "main.js");
   const client = join(dist, "client", "index.js");
   return { release: version, main, client };
+}
+
+/** The client of a version in this process. */
+export async function clientOf(version: Version, addresses: string): Promise<Client> {
+  const module = (await import(pathToFileURL(version.client).href)) as { connect: typeof connect };
+  return module.connect(addresses);
 }
 
 export function isAtLeast({ release }: Version, first: Release): boolean {

@@ -1,4 +1,4 @@
-/** The records of `upgrade-compaction.ts`. Its reader has another version, and cannot import our client. */
+/** The records of `early-compaction.ts`. Its reader has another version, and cannot import our client. */
 export const TOPIC = "prices";
 export const RECORDS_PER_STEP = 500;
 

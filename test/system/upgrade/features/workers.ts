@@ -1,28 +1,35 @@
 /** Workers and controls across versions. Each topic has a group with the same name. */
 import assert from "node:assert/strict";
-import { pathToFileURL } from "node:url";
-import { connect } from "../../../src/clients/node/index.ts";
-import type { Client } from "../../../src/clients/node/index.ts";
-import { until } from "../../support/until.ts";
-import type { ClusterProcesses } from "../support/cluster.ts";
-import type { Version } from "./upgrade.ts";
+import { connect } from "../../../../src/clients/node/index.ts";
+import { until } from "../../../support/until.ts";
+import type { ClusterProcesses } from "../../support/cluster.ts";
+import { clientOf } from "../upgrade.ts";
+import type { Version } from "../upgrade.ts";
+import type { Part, Scene } from "./feature.ts";
 
 const OPTIONS = { follow: false, attempts: 1, onError: () => undefined };
 const LATEST = { consistency: "linearizable" } as const;
 
-async function clientOf(version: Version, cluster: ClusterProcesses): Promise<Client> {
-  const module = (await import(pathToFileURL(version.client).href)) as { connect: typeof connect };
-  return module.connect(cluster.addresses.join(","));
+export async function workers({ cluster, released }: Scene): Promise<Part> {
+  await assertWorkersOfBoth(cluster, released, "before");
+  await assertControlsRefused(cluster, "before");
+  return {
+    afterUpgrade: (_, rest) =>
+      rest.length > 0
+        ? assertControlsRefused(cluster, "before")
+        : assertWorkersOfBoth(cluster, released, "after"),
+    lastUpgrade: { finish: () => assertPauseHolds(cluster, released, "before") },
+  };
 }
 
 /** A present worker gives a record back at its close. One of the release fails it, and finishes the next one. */
-export async function assertWorkersOfBoth(
+async function assertWorkersOfBoth(
   cluster: ClusterProcesses,
   released: Version,
   name: string,
 ): Promise<void> {
   await using client = connect(cluster.addresses.join(","));
-  await using old = await clientOf(released, cluster);
+  await using old = await clientOf(released, cluster.addresses.join(","));
   const topic = client.topic(name, { create: true });
   for (const value of ["fails", "long", "good"]) await topic.produce({ key: "k", value });
   const consumer = topic.consumer(name, OPTIONS);
@@ -48,10 +55,7 @@ export async function assertWorkersOfBoth(
 }
 
 /** Each server refuses, whatever its version, while one of them has the release. */
-export async function assertControlsRefused(
-  cluster: ClusterProcesses,
-  name: string,
-): Promise<void> {
+async function assertControlsRefused(cluster: ClusterProcesses, name: string): Promise<void> {
   for (const at of cluster.addresses.keys()) {
     await using client = cluster.only(at);
     await client.offsets(LATEST);
@@ -69,13 +73,13 @@ export async function assertControlsRefused(
 }
 
 /** After the upgrade of all servers, a pause also holds a worker of the release. */
-export async function assertPauseHolds(
+async function assertPauseHolds(
   cluster: ClusterProcesses,
   released: Version,
   name: string,
 ): Promise<void> {
   await using client = connect(cluster.addresses.join(","));
-  await using old = await clientOf(released, cluster);
+  await using old = await clientOf(released, cluster.addresses.join(","));
   // The leader may not know the version of the last server yet.
   let outcome: unknown;
   const pause = async (): Promise<boolean> => {

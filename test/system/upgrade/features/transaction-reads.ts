@@ -5,15 +5,16 @@ import { on } from "node:events";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
 import type { Transaction } from "kafkajs";
-import type { IncompleteRead } from "../../../src/base/index.ts";
-import { INIT_PRODUCER_ID } from "../../../src/protocols/kafka/messages/index.ts";
-import { RawProducer } from "../../kafka/raw-producer.ts";
-import { KafkaClient } from "../../support/kafka-client.ts";
-import { cleanEnvironment } from "../../support/program.ts";
-import { until } from "../kafka/tools/until.ts";
-import { proglog } from "../support/agent.ts";
-import type { ClusterProcesses } from "../support/cluster.ts";
-import type { Version } from "./upgrade.ts";
+import type { IncompleteRead } from "../../../../src/base/index.ts";
+import { INIT_PRODUCER_ID } from "../../../../src/protocols/kafka/messages/index.ts";
+import { RawProducer } from "../../../kafka/raw-producer.ts";
+import { KafkaClient } from "../../../support/kafka-client.ts";
+import { cleanEnvironment } from "../../../support/program.ts";
+import { until } from "../../kafka/tools/until.ts";
+import { proglog } from "../../support/agent.ts";
+import type { ClusterProcesses } from "../../support/cluster.ts";
+import type { Version } from "../upgrade.ts";
+import type { Part, Scene } from "./feature.ts";
 
 const TOPIC = "transactions";
 const ROUNDS = 8;
@@ -23,8 +24,28 @@ const LOADING = 14;
 const NOT_COORDINATOR = 16;
 const TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53;
 
+/** A transaction would end the rollback to 0.2.0. Later, that release's clients must read only committed records. */
+export function earlyTransactions({ cluster, released }: Scene): Part {
+  // During the rollback, the leader of the mixed cluster has this version.
+  const check = async (_: number, rest: readonly number[]): Promise<void> => {
+    if (rest.length > 0) await assertNoTransactions(cluster);
+  };
+  const finish = () => readDuringTransactions(cluster, released);
+  return { afterUpgrade: check, afterReturn: check, lastUpgrade: { finish } };
+}
+
+/** The clients of each version read transactions from the servers of the other. */
+export async function transactionReads({ cluster, released }: Scene): Promise<Part> {
+  await assertIncompleteReads(cluster);
+  return {
+    async afterUpgrade(_, rest) {
+      if (rest.length === 0) await readDuringTransactions(cluster, released);
+    },
+  };
+}
+
 /** The leader must refuse a transactional producer. */
-export async function assertNoTransactions(cluster: ClusterProcesses): Promise<void> {
+async function assertNoTransactions(cluster: ClusterProcesses): Promise<void> {
   const code = await until("an answer of the coordinator", async () => {
     const address = cluster.kafkaAddresses.split(",")[await cluster.leader()];
     using client = await KafkaClient.open(address ?? assert.fail());
@@ -36,7 +57,7 @@ export async function assertNoTransactions(cluster: ClusterProcesses): Promise<v
 }
 
 /** Servers of 0.3.0 do not tell what an open transaction holds back. The present client must still report it. */
-export async function assertIncompleteReads(cluster: ClusterProcesses): Promise<void> {
+async function assertIncompleteReads(cluster: ClusterProcesses): Promise<void> {
   const name = "held";
   const leader = await cluster.leader();
   await using writer = cluster.only(leader);
@@ -64,10 +85,7 @@ export async function assertIncompleteReads(cluster: ClusterProcesses): Promise<
 }
 
 /** The clients of a version read from a follower while two producers commit and abort overlapping transactions. */
-export async function readDuringTransactions(
-  cluster: ClusterProcesses,
-  version: Version,
-): Promise<void> {
+async function readDuringTransactions(cluster: ClusterProcesses, version: Version): Promise<void> {
   await proglog(cluster.addresses.join(","), "topic", "create", TOPIC);
   const follower = ((await cluster.leader()) + 1) % cluster.count;
   await using client = cluster.only(follower);
@@ -80,7 +98,7 @@ export async function readDuringTransactions(
   const outer = kafka.producer({ transactionalId: "outer", createPartitioner });
   const inner = kafka.producer({ transactionalId: "inner", createPartitioner });
   const args = [version.client, cluster.addresses[follower] ?? "", TOPIC];
-  const program = join(import.meta.dirname, "upgrade-reader.ts");
+  const program = join(import.meta.dirname, "transactions-reader.ts");
   const child = fork(program, args, { env: cleanEnvironment() });
   const stuck = new AbortController();
   const messages = on(child, "message", { signal: stuck.signal });

@@ -1,12 +1,12 @@
 /**
- * Follows a topic with both clients of a version: `upgrade-reader.ts MODULE ADDRESS TOPIC`. It runs in its own
+ * Follows a topic with both clients of a version: `transactions-reader.ts MODULE ADDRESS TOPIC`. It runs in its own
  * process, like `upgrade-client.ts`. It sends a message for each record, until a record has the value `end`.
  * Then it reads the topic once more, without following it.
  */
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type * as Browser from "../../../src/clients/browser/index.ts";
-import type * as Node from "../../../src/clients/node/index.ts";
+import type * as Browser from "../../../../src/clients/browser/index.ts";
+import type * as Node from "../../../../src/clients/node/index.ts";
 
 const [module = "", address = "", topic = ""] = process.argv.slice(2);
 const browserModule = join(dirname(module), "..", "browser", "index.js");

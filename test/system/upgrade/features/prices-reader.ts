@@ -1,5 +1,5 @@
 /**
- * Reads a compacted topic with the client of a version: `upgrade-prices-reader.ts MODULE ADDRESS...`. It runs in its
+ * Reads a compacted topic with the client of a version: `prices-reader.ts MODULE ADDRESS...`. It runs in its
  * own process, like `upgrade-client.ts`. It follows each server, and reads from changing offsets meanwhile.
  *
  * A message with the end of the topic is answered when all readers have the last record of each key. A wrong or
@@ -8,8 +8,8 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import type * as Node from "../../../src/clients/node/index.ts";
-import { keyAt, RECORDS_PER_STEP, TOPIC } from "./upgrade-prices.ts";
+import type * as Node from "../../../../src/clients/node/index.ts";
+import { keyAt, RECORDS_PER_STEP, TOPIC } from "./prices.ts";
 
 /** Enough to wait for a server that is restarted. */
 const PATIENT = { attemptsMax: 1_000, delayMsMin: 10, delayMsMax: 100 };

@@ -1,9 +1,18 @@
 import assert from "node:assert/strict";
-import { HttpLog } from "../../../src/clients/browser/index.ts";
-import { connect } from "../../../src/clients/node/index.ts";
-import { avro, RegistryApi } from "../../schemas/registry-api.ts";
-import { until } from "../../support/until.ts";
-import type { ClusterProcesses } from "../support/cluster.ts";
+import { HttpLog } from "../../../../src/clients/browser/index.ts";
+import { connect } from "../../../../src/clients/node/index.ts";
+import { avro, RegistryApi } from "../../../schemas/registry-api.ts";
+import { until } from "../../../support/until.ts";
+import type { ClusterProcesses } from "../../support/cluster.ts";
+import type { Part, Scene } from "./feature.ts";
+
+export function earlySchemas({ cluster }: Scene): Part {
+  return {
+    async afterUpgrade(at, rest) {
+      if (rest.length > 0) await assertSchemasRefused(cluster, at);
+    },
+  };
+}
 
 /** An upgraded server stores no schema while another one is older, whichever of them leads. */
 export async function assertSchemasRefused(cluster: ClusterProcesses, at: number): Promise<void> {

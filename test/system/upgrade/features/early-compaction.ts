@@ -3,27 +3,35 @@ import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
-import { connect } from "../../../src/clients/node/index.ts";
-import type { Client } from "../../../src/clients/node/index.ts";
-import { cleanEnvironment } from "../../support/program.ts";
-import type { ClusterProcesses } from "../support/cluster.ts";
-import { censusOf, compactNow, FREQUENT_ROUNDS, untilCompacted } from "../support/compaction.ts";
-import { keyAt, RECORDS_PER_STEP, TOPIC } from "./upgrade-prices.ts";
-import type { Version } from "./upgrade.ts";
+import { connect } from "../../../../src/clients/node/index.ts";
+import type { Client } from "../../../../src/clients/node/index.ts";
+import { cleanEnvironment } from "../../../support/program.ts";
+import type { ClusterProcesses } from "../../support/cluster.ts";
+import { censusOf, compactNow, FREQUENT_ROUNDS, untilCompacted } from "../../support/compaction.ts";
+import { keyAt, RECORDS_PER_STEP, TOPIC } from "./prices.ts";
+import type { Version } from "../upgrade.ts";
+import type { Part, Scene } from "./feature.ts";
 
 const SETTINGS = { "cleanup.policy": "compact", ...FREQUENT_ROUNDS };
 /** A new term begins a new batch of the copy, so only a follower's stream continues within one. */
 const KILLS = ["follower", "leader", "leader"] as const;
 const PATIENCE_MS = 60_000;
 
-/** Call this while the servers have the earlier version. */
-export async function createCompactTopic(client: Client): Promise<void> {
+export async function earlyCompaction({ cluster, client, released }: Scene): Promise<Part> {
   await client.createTopic(TOPIC, { settings: SETTINGS });
   await write(client, TOPIC, 0);
+  return {
+    lastUpgrade: {
+      async finish() {
+        await enableCompaction(cluster);
+        await readDuringRounds(cluster, released);
+      },
+    },
+  };
 }
 
 /** After the upgrade, a new topic with the same settings is compacted, and the old one only on request. */
-export async function enableCompaction(cluster: ClusterProcesses): Promise<void> {
+async function enableCompaction(cluster: ClusterProcesses): Promise<void> {
   // A leader that was refused a round during the upgrade would wait a minute before its next attempt.
   const leader = await cluster.leader();
   await cluster.end(leader, "SIGTERM");
@@ -42,9 +50,9 @@ export async function enableCompaction(cluster: ClusterProcesses): Promise<void>
 }
 
 /** The client of a version reads from every server, while rounds run and leaders are killed. */
-export async function readDuringRounds(cluster: ClusterProcesses, version: Version): Promise<void> {
+async function readDuringRounds(cluster: ClusterProcesses, version: Version): Promise<void> {
   await using client = connect(cluster.addresses.join(","));
-  const program = join(import.meta.dirname, "upgrade-prices-reader.ts");
+  const program = join(import.meta.dirname, "prices-reader.ts");
   const child = fork(program, [version.client, ...cluster.addresses], { env: cleanEnvironment() });
   const failed = once(child, "exit").then(([code]) =>
     assert.fail(`the reader ended with ${String(code)}`),
