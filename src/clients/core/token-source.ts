@@ -231,7 +231,6 @@ export class TokenSource {
       this.#rejections = { firstMs: nowMs, lastMs: nowMs };
       this.#pausedUntilMs = -Infinity;
       this.#fruitlessCount = 0;
-      this.#problem = "";
     }
     this.#rejections.lastMs = nowMs;
     held.isRejected = true;

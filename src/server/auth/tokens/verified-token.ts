@@ -35,7 +35,6 @@ export class VerifiedToken {
     if (this.#leftMs > 0 && this.#scope.keys.has(this.#fingerprint)) return true;
     this.#hasEnded = true;
     for (const listener of this.#listeners) listener();
-    this.#listeners.clear();
     this.#unwatch();
     return false;
   }
