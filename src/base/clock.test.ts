@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { foregroundClock, systemClock } from "./clock.ts";
+import { elapsedMs, foregroundClock, systemClock, uncertaintyMs } from "./clock.ts";
 import { timerMsMax } from "./limits.ts";
 
 for (const [name, clock] of Object.entries({ systemClock, foregroundClock })) {
@@ -13,3 +13,10 @@ for (const [name, clock] of Object.entries({ systemClock, foregroundClock })) {
     );
   });
 }
+
+test("on a manual clock only skipped time elapses, and readings are exact", () => {
+  const running = { ...systemClock, monotonic: () => 100, skippedMs: () => 5 };
+  const manual = { ...running, isManual: true };
+  assert.deepEqual([elapsedMs(running), uncertaintyMs(running)], [105, 1]);
+  assert.deepEqual([elapsedMs(manual), uncertaintyMs(manual)], [5, 0]);
+});

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { Deferred } from "#base";
+import { Deferred, TestLink } from "#base";
 import { startTestServer } from "./index.ts";
 import { idleTimeoutMs } from "./limits.ts";
 import { DAY_MS, HOUR_MS, QUIET, textsOf } from "./testing/helpers.ts";
@@ -216,4 +216,37 @@ test("idle names a loop whose body has been running since before a reset", async
   const idle = server.idle({ timeoutMs: 1 });
   await assert.rejects(idle, /has no free slot/).finally(() => ended.resolve());
   assert.ok(resetMs < idleTimeoutMs, "reset() has waited for the loop");
+});
+
+describe("a manual clock", () => {
+  const START_MS = Date.UTC(2030, 0, 1);
+  const OPTIONS = { clock: "manual", now: new Date(START_MS), topics: ["jobs"] } as const;
+
+  test("moves exactly as far as advance() says, also after a reset, and stamps records", async () => {
+    await using server = await startTestServer(OPTIONS);
+    await server.reset();
+    await server.advance(5);
+    const jobs = server.client().topic("jobs");
+    const { offset } = await jobs.produce({ value: "a" });
+    const { timestampMs } = await jobs.read(offset);
+    const clientsMs = new TestLink(server.httpUrl).now();
+    assert.deepEqual([server.now(), timestampMs, clientsMs], Array(3).fill(START_MS + 5));
+  });
+
+  test("idle() does not wait for ratePerSecond, and a job id is forgotten a day after its job has ended", async () => {
+    await using server = await startTestServer(OPTIONS);
+    const jobs = server.client().topic("jobs");
+    for (const jobId of "ab") await jobs.produce({ value: null }, { jobId });
+    void jobs.consumer("g", { ratePerSecond: 1 }).run(() => undefined);
+    const states = (): Promise<string[]> =>
+      Promise.all(["a", "b"].map(async (jobId) => (await jobs.jobState("g", { jobId })).state));
+    await server.idle();
+    assert.deepEqual(await states(), ["finished", "waiting"]);
+    await server.advance(DAY_MS - 1);
+    assert.deepEqual(await states(), ["finished", "finished"]);
+    await server.advance(1);
+    assert.deepEqual(await states(), ["unknown", "finished"]);
+    await server.advance(1_000);
+    assert.deepEqual(await states(), ["unknown", "unknown"]);
+  });
 });

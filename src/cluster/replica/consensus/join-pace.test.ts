@@ -131,3 +131,25 @@ test("a joiner repays an advance of credit only once", () => {
   assert.ok(earned() < full);
   assert.equal(earned(), full);
 });
+
+test("a joiner that has caught up owes no advance", () => {
+  const cluster = new Cluster();
+  const { pace } = cluster;
+  const earned = (): number => {
+    const before = pace.creditBytes;
+    pace.fetched(2, [ENTRY]);
+    return Math.round(pace.creditBytes - before);
+  };
+  cluster.run(1_000, 0);
+  earned();
+  const gainBehind = earned();
+  pace.appended(Array<NewEntry>(10).fill(ENTRY));
+  const debtBytes = pace.creditBytes;
+  cluster.run(100, 0);
+  assert.ok(pace.creditBytes > debtBytes, "the joiner has got an advance");
+  cluster.matched = cluster.lastIndex;
+  cluster.run(2 * limits.joinLagMs, 0);
+  const first = earned();
+  assert.ok(first > gainBehind, "the joiner has caught up");
+  assert.equal(first, earned());
+});

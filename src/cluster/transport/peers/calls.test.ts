@@ -137,6 +137,19 @@ describe("calls between servers", () => {
     assert.equal(text(await ask()), "x");
   });
 
+  test("a server that has announced its stop gets calls again after its link has ended", async (t) => {
+    const [a, b] = await pair(t, { calls: { clock: new ManualClock() } });
+    b.calls.handle("control", (payload) => payload);
+    await b.calls.announceStop([a.member]);
+    const ask = () => a.calls.call(b.member, "control", bytes("x"), PATIENT);
+    await assert.rejects(ask(), { message: "bb is shutting down" });
+    const ended = new Promise((resolve) => a.server.links.onEnded(resolve));
+    for (const socket of a.server.dialled) socket.destroy();
+    await ended;
+    await a.server.connected(b.server);
+    assert.equal(text(await ask()), "x");
+  });
+
   test("a stopping server waits for a call that takes seconds", async (t) => {
     const clock = new ManualClock();
     const [a, b] = await pair(t, { calls: { clock } });

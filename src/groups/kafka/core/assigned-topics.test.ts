@@ -234,3 +234,13 @@ test("groups without assignments take no memory", () => {
   // Each call leaves a temporary map with one entry.
   assert.ok(entries <= 1, `${entries} entries`);
 });
+
+test("topics without groups take no memory", () => {
+  const { table } = tableAndClassicGroup();
+  const entries = largestMapAfter(() => {
+    for (let topicId = 0; topicId < 100; topicId++) table.vacate("g", topicId, 0);
+    assert.deepEqual([...table.groupIds], ["g"]);
+    table.expire("g", limits.groupVacatedHoldMs);
+  });
+  assert.equal(entries, 0);
+});

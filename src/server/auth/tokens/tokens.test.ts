@@ -217,6 +217,23 @@ test("a token that has waited for keys frees its place, whether or not the refre
   assert.equal(await outcome, "jwt:new");
 });
 
+test("an address regains its whole share of the places that wait for keys", async (t) => {
+  const { issuer, keys, outcomeOf } = await sceneOf(t);
+  const stranger = await issuer.sign("shop", {}, { key: await createKey() });
+  const flood = Array.from(
+    { length: limits.tokenChecksWaitingMax },
+    (_, at) => `${stranger.slice(0, -4)}${String(at).padStart(4, "0")}`,
+  );
+  t.mock.method(keys, "refreshed", () => nextTurn(true));
+  const admitted = async (): Promise<number> => {
+    const outcomes = await Promise.all(flood.map((token) => outcomeOf(token)));
+    return outcomes.filter((outcome) => outcome === "token-invalid").length;
+  };
+  const share = await admitted();
+  assert.ok(share > 0 && share < flood.length, `${share} tokens have waited`);
+  assert.equal(await admitted(), share);
+});
+
 test("using a cached token takes no further room in the cache", async (t) => {
   const { issuer, tokens } = await sceneOf(t);
   const token = await issuer.sign("shop", { pad: "x".repeat(5_500) });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentObserver } from "#base";
+import { silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
 import * as limits from "../limits.ts";
 import { nextAppendedAt, SegmentAges } from "./segment-ages.ts";
@@ -146,4 +146,15 @@ test("a clock behind the log is logged once, and segments age by the monotonic c
   machine.pass(2 * DAY);
   assert.deepEqual(ages.of(segments, machine.now(), DAY), [2 * DAY]);
   assert.deepEqual(machine.warnings, ["clock.behind-log"]);
+});
+
+test("on a manual clock, real time adds no age, and an entry expires exactly at the limit", () => {
+  let upMs = 0;
+  const clock = { ...systemClock, isManual: true, now: () => NOW, monotonic: () => upMs };
+  const ages = new SegmentAges({ clock, observer: silentObserver }, NOW);
+  const segments = [{ end: { appendedAt: NOW } }, { end: { appendedAt: NOW } }] as never;
+  ages.of(segments, NOW, HOUR);
+  upMs += DAY;
+  assert.deepEqual(ages.of(segments, NOW, HOUR), [0]);
+  assert.deepEqual(ages.olderThan(NOW, NOW + HOUR, HOUR), { from: 0, to: NOW + 1 });
 });
