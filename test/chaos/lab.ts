@@ -185,7 +185,7 @@ export class Lab {
     flags.push("--segment-bytes", String(this.segmentBytes));
     flags.push("--start-join-addrs", seeds.join(","));
     if (this.isTiered) flags.push("--local-bytes", String(LOCAL_SEGMENTS * this.segmentBytes));
-    if (!place.isRelease) flags.push("--rack", rackOf(place));
+    flags.push("--rack", rackOf(place));
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
     const env = clockEnvironment(clockFile);

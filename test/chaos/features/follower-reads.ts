@@ -62,8 +62,6 @@ export interface Fetched {
 /** Judges the responses of all servers. */
 export class FetchJudge {
   readonly sources: readonly Source[];
-  /** Earlier erasures are not checked, because a cluster with a server of the last release has no leases. */
-  upgradedAt: number = Infinity;
   readonly #histories: Histories;
   /** The fetched records whose offset no acknowledgement has named yet, with their reader. */
   readonly #unconfirmed = new Map<History, Map<number, { name: string; reader: string }>>();
@@ -92,8 +90,7 @@ export class FetchJudge {
       if (!source.hasTransactions && offset !== from + at) {
         violate("follower-gap", `offset ${offset} instead of ${from + at}`);
       }
-      const erasedAt = source.erasedAt(offset);
-      if (text !== "" && erasedAt > this.upgradedAt && erasedAt < sentAt) {
+      if (text !== "" && source.erasedAt(offset) < sentAt) {
         violate("follower-erased", `offset ${offset} was erased, but has ${text.slice(0, 80)}`);
       }
       source.saw(reader, offset, text);
@@ -155,11 +152,10 @@ export class FetchJudge {
 }
 
 export function followerReads(scene: Scene): Part {
-  const { lab, journal, signal } = scene;
+  const { lab, signal } = scene;
   const judge = new FetchJudge(scene.histories);
   const confirm = async (): Promise<void> => {
     while (!signal.aborted) {
-      if (lab.isUpgraded) judge.upgradedAt = Math.min(judge.upgradedAt, journal.moment());
       judge.confirm();
       await waitUnless(PAUSE_MS, signal);
     }
@@ -267,13 +263,13 @@ class Consumer implements Disposable {
     this.#client = undefined;
   }
 
-  /** Returns undefined if the server is down, or is of the last release. */
+  /** Returns undefined if the server is down. */
   async #ask(
     positions: ReadonlyMap<Source, number>,
     partitionMaxBytes: number,
   ): Promise<ReturnType<typeof FETCH.decodeResponse>["responses"] | undefined> {
-    const { host, server, isRelease } = this.#place;
-    if (server === undefined || isRelease) return undefined;
+    const { host, server } = this.#place;
+    if (server === undefined) return undefined;
     const topics = [...new Set([...positions.keys()].map(({ topic }) => topic))].map((topic) => ({
       topic,
       partitions: [...positions]

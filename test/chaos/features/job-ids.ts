@@ -11,7 +11,7 @@ import type { Client } from "../../../src/clients/node/index.ts";
 import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
-import { inNewTopics, persist, untilUpgraded } from "./rounds.ts";
+import { inNewTopics, persist } from "./rounds.ts";
 
 const JOBS_PER_TOPIC = 12;
 const SPREAD_MS = 3_000;
@@ -43,8 +43,6 @@ export function jobIds(scene: Scene): Part {
   return {
     needs: { [FINISHED]: perMinute(3, { atLeast: 0 }), [CANCELLED]: perMinute(1, { atLeast: 0 }) },
     async run() {
-      await untilUpgraded(scene);
-      if (!scene.lab.isUpgraded) return;
       await using first = scene.lab.client(CALL_MS, Infinity);
       await using second = scene.lab.client(CALL_MS, Infinity);
       await inNewTopics(scene, { prefix: "exports", partitions: 2 }, (_, name) =>

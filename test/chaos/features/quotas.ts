@@ -12,7 +12,7 @@ import type { Client } from "../../../src/clients/node/index.ts";
 import { createTopic } from "../load/operators.ts";
 import { perMinute } from "../minimums.ts";
 import type { Part, Scene } from "./feature.ts";
-import { persist, untilUpgraded } from "./rounds.ts";
+import { persist } from "./rounds.ts";
 
 const TOPIC = "backfill";
 const QUOTA = { clientId: "backfill", producerByteRate: 1_000, consumerByteRate: 4_000 } as const;
@@ -25,13 +25,11 @@ const ROUNDS = "rounds of throttled appends";
 const valueAt = (offset: number): string => `row ${offset} `.padEnd(RECORD_BYTES, ".");
 
 export async function quotas(scene: Scene): Promise<Part> {
-  const { lab, signal } = scene;
+  const { lab } = scene;
   await createTopic(lab, TOPIC, 1);
   return {
     needs: { [ROUNDS]: perMinute(0.3, { atLeast: 0 }) },
     async run() {
-      await untilUpgraded(scene);
-      if (signal.aborted) return;
       await using operator = lab.client();
       await persist(scene, () => operator.setQuota(QUOTA));
       await using client = connect(lab.addresses.join(","), { clientId: QUOTA.clientId });

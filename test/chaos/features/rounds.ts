@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ProglogError } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
-import { waitUnless } from "../wait.ts";
 import type { Scene } from "./feature.ts";
 
 const PAUSE_MS = 250;
@@ -20,11 +19,6 @@ export async function persist<T>(scene: Scene, call: () => Promise<T>): Promise<
       await sleep(PAUSE_MS);
     }
   }
-}
-
-/** Resolves when no server runs the last release, or when the faults are over. */
-export async function untilUpgraded({ lab, signal }: Scene): Promise<void> {
-  while (!lab.isUpgraded && !signal.aborted) await waitUnless(PAUSE_MS, signal);
 }
 
 /** Gives each round a new topic, and deletes it afterwards, because its markers would keep all later segments. */

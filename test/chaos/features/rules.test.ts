@@ -111,7 +111,6 @@ test("a follower sends consecutive committed records, no erased content, and no 
   const { histories, rules } = setUp();
   const { default: history, journal } = histories;
   const judge = new FetchJudge(histories);
-  judge.upgradedAt = journal.moment();
   const fetch = (
     from: number,
     offsets: number[],
