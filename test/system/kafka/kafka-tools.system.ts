@@ -13,7 +13,7 @@ import type { TestServer } from "../../../src/clients/test-server/index.ts";
 import { cleanEnvironment, makeFolder } from "../../support/program.ts";
 import { until } from "../../support/until.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
-import { installed } from "./clients/install.ts";
+import { installed } from "../support/toolchain.ts";
 import { copyLines } from "./tools/connect.ts";
 import { classPath, CONNECT, needs, NEST, TOOLS } from "./tools/install.ts";
 import { JavaProcess } from "./tools/java.ts";

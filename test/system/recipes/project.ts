@@ -7,7 +7,7 @@ import { readDocument } from "../../repository/documents.ts";
 import { findFiles } from "../../repository/snippets.ts";
 import { installOffline, pack } from "../../support/package.ts";
 import { makeFolder } from "../../support/program.ts";
-import { installed, runIn, type Toolchain } from "../kafka/clients/install.ts";
+import { installed, runIn, type Toolchain } from "../support/toolchain.ts";
 
 const PACKAGES: Toolchain = {
   programs: ["npm"],

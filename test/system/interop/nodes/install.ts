@@ -1,7 +1,7 @@
 /** Other builds of Node, in the versions of `package.json` here. CI runs this file before the tests. */
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
-import { installed, runIn, type Toolchain } from "../../kafka/clients/install.ts";
+import { installed, runIn, type Toolchain } from "../../support/toolchain.ts";
 
 const NODES: Toolchain = {
   programs: ["npm"],

@@ -1,7 +1,7 @@
 /** Bun and Deno from their makers' packages, in the versions of `package.json` here. */
 import { copyFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
-import { installed, runIn, type Toolchain } from "../../kafka/clients/install.ts";
+import { installed, runIn, type Toolchain } from "../../support/toolchain.ts";
 
 const PROGRAMS = {
   bun: `@oven/bun-linux-${process.arch === "arm64" ? "aarch64" : "x64"}/bin/bun`,

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { cleanEnvironment } from "../../../support/program.ts";
 import { root } from "../../../support/root.ts";
-import { CONFLUENT_JS, installed, type Toolchain } from "../clients/install.ts";
+import { CONFLUENT_JS } from "../clients/install.ts";
+import { installed, type Toolchain } from "../../support/toolchain.ts";
 import { NEST } from "../tools/install.ts";
 
 export interface Application {

@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { copyFileSync, writeFileSync } from "node:fs";
 import { basename, delimiter, join } from "node:path";
-import { installed, runIn } from "../clients/install.ts";
+import { installed, runIn } from "../../support/toolchain.ts";
 import type { CommandLine } from "../clients/install.ts";
 
 interface Toolchain {

@@ -8,8 +8,8 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { freePort } from "../../support/ports.ts";
-import { installed, runIn } from "../clients/install.ts";
-import type { Toolchain } from "../clients/install.ts";
+import { installed, runIn } from "../../support/toolchain.ts";
+import type { Toolchain } from "../../support/toolchain.ts";
 
 export const AUDIENCE = "proglog";
 /** The secret of every client. */

@@ -5,8 +5,8 @@
 import { copyFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { commandExists, skipUnless } from "../../../support/require.ts";
-import { installed, runIn } from "../clients/install.ts";
-import type { Toolchain } from "../clients/install.ts";
+import { installed, runIn } from "../../support/toolchain.ts";
+import type { Toolchain } from "../../support/toolchain.ts";
 
 const HERE = import.meta.dirname;
 const PROGRAMS = ["Tools.java", "Transfer.java", "WordCount.java"];
