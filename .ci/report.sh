@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Runs the checks of .ci/run, and reports their results. Stages run in subshells, so the results are
 # collected in files below $results.
-: "${results:?}"
-touch "$results"/{counts,failures,files,times}
+: "${results:?}" "${plan:?}"
+touch "$results"/{counts,failures,files,skips,times}
 
 SLOWEST_FILES=20
 
@@ -26,15 +26,18 @@ check() {
 
 # Runs a command that starts test/all.ts, and counts its tests. The stage continues if it fails.
 tests() {
-  say "$*"
-  local log="$results/tests-$BASHPID.log" status=0 line node
+  local log="$results/tests-$BASHPID.log" status=0 line node command
+  # The test files would fill the screen.
+  command=$(sed -E 's/ [^ ]+\.ts\b//g' <<<"$*")
+  say "$command"
   node="Node $(node --version)"
   PROGLOG_REQUIRE_ALL=1 "$@" 2>&1 | tee "$log" || status=$?
   # The output of a failed test reaches from its mark to the next mark or empty line.
-  awk -v heading="$* ($node)" '
+  awk -v heading="$command ($node)" '
     /^(✔|﹣|✖|slowest files:)/ || /^$/ { inside = /^✖/; lines = 0 }
-    (inside && lines++ < 60) || /^failed: .*MISSING/ { if (!seen++) print "--- " heading; print }
+    (inside && lines++ < 60) || /^(failed: .*MISSING|repeat: )/ { if (!seen++) print "--- " heading; print }
   ' "$log" >>"$results/failures"
+  sed -nE "s/^skipped: .*/& ($node)/p" "$log" >>"$results/skips"
   # At a low priority, a file's duration is mostly the wait for an idle CPU.
   if [[ $1 != .ci/when-idle ]]; then
     sed -nE "s/^ +[0-9.]+ s [^ ]+\.ts$/& ($node)/p" "$log" >>"$results/files"
@@ -42,9 +45,9 @@ tests() {
   line=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -n 1 || true)
   if [[ $line =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
     count "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}"
-    if ((status != 0 && BASH_REMATCH[2] == 0)); then fail "$* (exit code $status)"; fi
+    if ((status != 0 && BASH_REMATCH[2] == 0)); then fail "$command (exit code $status)"; fi
   else
-    fail "$* (no summary line)"
+    fail "$command (no summary line)"
   fi
 }
 
@@ -68,11 +71,16 @@ print_summary() {
   say "stages"
   record_time total "$RUN_START"
   cat "$results/times"
+  say "included and left out"
+  cat "$plan/summary" "$results/skips"
   if [[ -s $results/failures ]]; then
     say "failures"
     head -n 400 "$results/failures"
     say "failures in short"
     awk '/^(---|FAILED|failed:|✖)|Error/ && !seen[$0]++ && shown++ < 40' "$results/failures" | cut -c 1-300
+  fi
+  if has_failed; then
+    printf '\nAnother commit may select another group and seed. After the fix, this must pass:\n    %s\n\n' "$(<"$plan/command")"
   fi
   awk '{ passed += $1; failed += $2 } END { printf "%d passed, %d failed\n", passed, failed }' "$results/counts"
 }

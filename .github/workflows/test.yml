@@ -14,14 +14,15 @@ defaults:
     shell: bash
 
 jobs:
-  stage:
+  # Together, the parts are `.ci/run all`.
+  part:
     strategy:
       fail-fast: false
       matrix:
-        stage: [quick, simulation, deep, node20, node26, system]
+        part: [always, group-1, group-2, group-3, group-4]
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    # The stages install Debian's packages, and their tests create mounts, namespaces and containers.
+    # The parts install Debian's packages, and their tests create mounts, namespaces and containers.
     container:
       image: node:24-bookworm
       # With cgroup v2, only the host's root cgroup can both have processes and give memory limits to its children.
@@ -36,15 +37,13 @@ jobs:
       # Git and npm treat a checkout that belongs to another user differently.
       - run: chown -R root:root .
       - uses: mamba-org/setup-micromamba@v3
-        if: matrix.stage == 'deep' || matrix.stage == 'system'
         with:
           init-shell: none
       - uses: actions/setup-go@v6
-        if: matrix.stage == 'system'
         with:
           go-version-file: test/system/kafka/clients/go.mod
           cache-dependency-path: test/system/kafka/clients/go.sum
-      - run: .ci/run ${{ matrix.stage }}
+      - run: .ci/run ${{ matrix.part }}
 
   portable:
     strategy:

@@ -3,12 +3,21 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
+import { GROUP_NAMES } from "../ci/groups.ts";
+import { STAGES } from "../ci/plan.ts";
 import { root } from "../support/root.ts";
 
-test("the workflow that gates a release runs every stage of .ci/run", () => {
-  const script = readFileSync(join(root, ".ci/run"), "utf8");
+test("the workflow that gates a release runs every part of .ci/run", () => {
   const workflow = readFileSync(join(root, ".github/workflows/test.yml"), "utf8");
-  const stages = Array.from(script.matchAll(/^stage_(\w+)\(\)/gm), ([, name]) => name);
-  assert.deepEqual(/^ +stage: \[(.+)\]/m.exec(workflow)?.[1]?.split(", "), stages);
-  for (const stage of stages) assert.match(script, new RegExp(`run_stage ${stage}\\b`));
+  assert.deepEqual(/^ +part: \[(.+)\]/m.exec(workflow)?.[1]?.split(", "), [
+    "always",
+    ...GROUP_NAMES,
+  ]);
+});
+
+test(".ci/run defines and runs every stage of the plan", () => {
+  const script = readFileSync(join(root, ".ci/run"), "utf8");
+  const namesOf = (pattern: RegExp) => Array.from(script.matchAll(pattern), ([, name]) => name);
+  assert.deepEqual(namesOf(/^stage_(\w+)\(\)/gm), STAGES);
+  assert.deepEqual(namesOf(/^ +run_stage (\w+)/gm), STAGES);
 });

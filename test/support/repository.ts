@@ -3,6 +3,9 @@ import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 
 import { makeFolder, runProgram } from "./program.ts";
+import { commandExists, skipUnless } from "./require.ts";
+
+export const needsGit: { skip?: string } = skipUnless(commandExists("git"), "the program git");
 
 type Files = Readonly<Record<string, string>>;
 

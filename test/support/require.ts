@@ -8,7 +8,7 @@ export const MISSING = "MISSING: ";
  * reason. With `PROGLOG_REQUIRE_ALL=1`, as in CI, the runner counts every skipped test as a
  * failure.
  *
- *     test("…", skipUnless(commandExists("strace"), "the program strace"), async () => …)
+ *     test("…", skipUnless(commandExists("tar"), "the program tar"), async () => …)
  */
 export function skipUnless(condition: boolean, missing: string): { skip?: string } {
   if (condition) return {};
