@@ -30,7 +30,7 @@ interface Plain {
   readonly headers: readonly (readonly [string, string | null])[];
 }
 
-const anyBytes = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes));
+const anyBytes = fc.uint8Array({ maxLength: 200, size: "max" }).map((bytes) => Buffer.from(bytes));
 // kafkajs stores headers in an object, which excludes repeated keys and special names.
 const headerKey = fc
   .oneof(
@@ -49,7 +49,7 @@ const anyRecords = fc.array(anyRecord, { minLength: 1, maxLength: 15 });
 
 test("CRC-32C is that of the libraries", () => {
   fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
+    fc.property(fc.uint8Array({ maxLength: 300, size: "max" }), (bytes) => {
       assert.equal(crc32c(bytes), platformatic.crc32c(bytes));
       assert.equal(crc32c(bytes), platformatic.jsCRC32C(bytes));
     }),

@@ -39,8 +39,8 @@ const number = fc.oneof(
   fc.maxSafeNat(),
 );
 const u32 = fc.oneof(fc.constantFrom(0, 1, 2 ** 31 - 1), fc.nat({ max: 2 ** 31 - 1 }));
-const bytes = fc.uint8Array({ maxLength: 300 });
-const text = fc.string({ unit: "grapheme", maxLength: 20 });
+const bytes = fc.uint8Array({ maxLength: 300, size: "max" });
+const text = fc.string({ unit: "grapheme", maxLength: 20, size: "max" });
 /** Empty and null are different values. */
 const bytesOrNull = fc.option(fc.oneof(bytes, fc.constant(new Uint8Array())));
 const headers = fc.array(shape({ key: text, value: bytesOrNull }), { maxLength: 4 });
@@ -345,13 +345,13 @@ const DECODERS = Object.entries({
 
 for (const [name, decode] of DECODERS) {
   test(`${name}: random bytes are a value or INVALID_ARGUMENT`, () => {
-    const small = fc.uint8Array({ maxLength: 40 });
+    const small = fc.uint8Array({ maxLength: 40, size: "max" });
     // Tags of known fields let random bytes reach more of the decoder.
     const tagged = fc
       .array(fc.tuple(fc.constantFrom(8, 10, 18, 16, 80, 82, 88, 90, 96, 98), small))
       .map((parts) => Uint8Array.from(parts.flatMap(([tag, rest]) => [tag, rest.length, ...rest])));
     fc.assert(
-      fc.property(fc.oneof(fc.uint8Array({ maxLength: 100 }), tagged), (noise) => {
+      fc.property(fc.oneof(fc.uint8Array({ maxLength: 100, size: "max" }), tagged), (noise) => {
         try {
           decode(noise);
         } catch (error) {

@@ -27,9 +27,11 @@ const few = <T>(of: fc.Arbitrary<T>, minLength = 0): fc.Arbitrary<T[]> =>
   fc.array(of, { minLength, maxLength: 3 });
 const number = fc.oneof(fc.constantFrom(0, 127, 128, 2 ** 32), fc.maxSafeNat());
 const u32 = fc.oneof(fc.constantFrom(0, 1, 2 ** 32 - 1), fc.nat());
-const text = fc.string({ unit: fc.constantFrom("a", "é", "🍏"), maxLength: 70 });
+const text = fc.string({ unit: fc.constantFrom("a", "é", "🍏"), maxLength: 70, size: "max" });
 const name = text.map((end) => `t${end}`);
-const bytes = fc.option(fc.uint8Array({ maxLength: 200 }).map((array) => Buffer.from(array)));
+const bytes = fc.option(
+  fc.uint8Array({ maxLength: 200, size: "max" }).map((array) => Buffer.from(array)),
+);
 const header = shape({ key: text, value: bytes });
 const epoch = maybe(fc.integer({ min: 1 }));
 

@@ -17,7 +17,7 @@ test("the checksums equal those in RFC 3720, appendix B.4", () => {
 
 test("twelve bytes per step give the same result as one bit per step, at any alignment", () => {
   const anywhere = fc.record({
-    bytes: fc.uint8Array({ maxLength: 200 }),
+    bytes: fc.uint8Array({ maxLength: 200, size: "max" }),
     skip: fc.nat({ max: 40 }),
     cut: fc.nat({ max: 40 }),
   });

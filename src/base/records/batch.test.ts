@@ -28,10 +28,10 @@ import {
 
 const NOW = 1_700_000_000_000;
 
-const anyBytes = fc.uint8Array({ maxLength: 100 });
+const anyBytes = fc.uint8Array({ maxLength: 100, size: "max" });
 const anyHeader: fc.Arbitrary<RecordHeader> = fc.record(
   {
-    key: fc.string({ unit: "grapheme", maxLength: 20 }),
+    key: fc.string({ unit: "grapheme", maxLength: 20, size: "max" }),
     value: fc.option(anyBytes),
   },
   { noNullPrototype: true },
@@ -65,7 +65,7 @@ function gzipped(batch: Uint8Array): Uint8Array {
 
 test("a batch is equal after encoding and decoding", () => {
   const anyBatch = fc.record({
-    records: fc.array(anyRecord, { minLength: 1, maxLength: 20 }),
+    records: fc.array(anyRecord, { minLength: 1, maxLength: 20, size: "max" }),
     // All offsets are safe integers, including the one after the batch.
     baseOffset: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER - 20 }),
     compressed: fc.boolean(),

@@ -247,7 +247,7 @@ describe("a Lamport clock", () => {
 
 describe("the schedule", () => {
   test("runs tasks in order of ticks, then of scheduling, and never runs cancelled ones", () => {
-    const ticks = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 60 });
+    const ticks = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 60, size: "max" });
     fc.assert(
       fc.property(ticks, fc.infiniteStream(fc.boolean()), (delays, cancels) => {
         const schedule = new Schedule();

@@ -59,7 +59,7 @@ function framed(message: Uint8Array): Buffer {
 }
 
 test("a stream of requests holds only the message that is not complete, however it is split", () => {
-  const messages = fc.array(fc.uint8Array({ maxLength: 40 }), { maxLength: 6 });
+  const messages = fc.array(fc.uint8Array({ maxLength: 40, size: "max" }), { maxLength: 6 });
   fc.assert(
     fc.property(messages, fc.infiniteStream(fc.integer({ min: 1, max: 12 })), (all, sizes) => {
       const meter = new RequestMeter(LOG_METHODS.ProduceStream.path);

@@ -26,7 +26,7 @@ test("a list behaves like an array under random operations", () => {
     list: fc.nat(1),
   });
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
+    fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
       const items = Array.from({ length: 10 }, (_, name) => new Item(name));
       const lists: [LinkedList<Item>, LinkedList<Item>] = [new LinkedList(), new LinkedList()];
       const model: [number[], number[]] = [[], []];

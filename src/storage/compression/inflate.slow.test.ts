@@ -131,7 +131,10 @@ test("zstd with a window of 1 GiB needs only the memory of its content", async (
 });
 
 test("the lz4 encoder writes what the decoder reads", () => {
-  const anyRun = fc.tuple(fc.uint8Array({ minLength: 1, maxLength: 300 }), fc.nat(700));
+  const anyRun = fc.tuple(
+    fc.uint8Array({ minLength: 1, maxLength: 300, size: "max" }),
+    fc.nat(700),
+  );
   fc.assert(
     fc.property(fc.array(anyRun, { maxLength: 5 }), (runs) => {
       const bytes = Buffer.concat(runs.map(([pattern, length]) => Buffer.alloc(length, pattern)));

@@ -22,7 +22,12 @@ const MESSAGES = new Set(
 );
 
 /** An empty name of a topic would come back as "default". */
-const text = fc.string({ unit: fc.constantFrom("a", "é", "🍏"), minLength: 1, maxLength: 20 });
+const text = fc.string({
+  unit: fc.constantFrom("a", "é", "🍏"),
+  minLength: 1,
+  maxLength: 20,
+  size: "max",
+});
 const whole = fc.oneof(fc.constantFrom(0, 127, 128, 2 ** 32), fc.maxSafeNat());
 const SCALARS: Partial<Record<ScalarType, fc.Arbitrary<unknown>>> = {
   [ScalarType.BOOL]: fc.boolean(),

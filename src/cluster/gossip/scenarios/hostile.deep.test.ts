@@ -279,14 +279,14 @@ test("random input never throws, and this member always considers itself alive",
     name,
     incarnation: number,
     address: fc.oneof(address, known),
-    meta: fc.uint8Array({ maxLength: 600 }),
+    meta: fc.uint8Array({ maxLength: 600, size: "max" }),
     versions: fc.oneof(
       fc.uint8Array({ maxLength: 7 }),
       fc.constant(Uint8Array.of(1, 5, 2, 2, 5, 4)),
     ),
   });
   const time = number;
-  const payload = fc.uint8Array({ maxLength: 20 });
+  const payload = fc.uint8Array({ maxLength: 20, size: "max" });
   const kind = <T extends string>(value: T): fc.Arbitrary<T> => fc.constant(value);
   const serf: fc.Arbitrary<SerfMessage> = fc.oneof(
     fc.record({ kind: kind("join-intent"), time, name }),
@@ -329,7 +329,7 @@ test("random input never throws, and this member always considers itself alive",
     .map((rows) => pushPull(rows.map(([each, is]) => ({ ...each, state: is }))));
   const step = fc.oneof(message, push, fc.integer({ min: 1, max: 3_000 }));
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 60 }), (script) => {
+    fc.property(fc.array(step, { maxLength: 60, size: "max" }), (script) => {
       const a = new Lone("b", "c");
       for (const each of script) {
         if (typeof each === "number") a.run(each);

@@ -192,7 +192,7 @@ test("every entry in memory equals the one in the log, after any appends and tru
     { weight: 1, arbitrary: fc.tuple(fc.constant<"clear">("clear"), fc.constant(0)) },
   );
   fc.assert(
-    fc.property(fc.array<Step>(step, { maxLength: 60 }), (steps) => {
+    fc.property(fc.array<Step>(step, { maxLength: 60, size: "max" }), (steps) => {
       const tail = new RaftTail(BYTES_MAX);
       const log: Entry[] = [];
       let term = 1;

@@ -6,8 +6,8 @@ import { inflateLzw } from "./lzw.ts";
 
 describe("LZW", () => {
   test("compressed data is restored, even after the code table was full", () => {
-    const few = fc.uint8Array({ maxLength: 30_000, max: 3 });
-    const any = fc.uint8Array({ maxLength: 20_000 });
+    const few = fc.uint8Array({ maxLength: 30_000, size: "max", max: 3 });
+    const any = fc.uint8Array({ maxLength: 20_000, size: "max" });
     fc.assert(
       fc.property(fc.oneof(few, any), (bytes) => {
         const back = inflateLzw(deflateLzw(bytes), bytes.length);

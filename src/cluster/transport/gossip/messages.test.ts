@@ -18,8 +18,8 @@ import { decodePacket, encodePacket, packetOverhead } from "./packet.ts";
 import { decodeSerf, encodeSerf } from "./serf.ts";
 import { encodeStream, StreamReader } from "./stream.ts";
 
-const text = fc.string({ unit: "grapheme-composite", maxLength: 20 });
-const bytes = fc.uint8Array({ maxLength: 60 });
+const text = fc.string({ unit: "grapheme-composite", maxLength: 20, size: "max" });
+const bytes = fc.uint8Array({ maxLength: 60, size: "max" });
 const u32 = fc.nat({ max: 0xffff_ffff });
 const u16 = fc.nat({ max: 0xffff });
 const time = fc.maxSafeNat();
@@ -183,7 +183,7 @@ describe("encoding and decoding", () => {
   });
 
   test("of several messages in a packet, with and without checksum and key; the size is as predicted", () => {
-    const messages = fc.array(packetMessage, { minLength: 1, maxLength: 20 });
+    const messages = fc.array(packetMessage, { minLength: 1, maxLength: 20, size: "max" });
     fc.assert(
       fc.property(messages, fc.constantFrom(5, 4), keyring, (sent, pmax, ring) => {
         const parts = sent.map(encodeMessage);

@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import { decodeValue, encodeValue, StructFields, MsgpackReader } from "./msgpack.ts";
 import type { Encodable, Value } from "./msgpack.ts";
 
-const text = fc.string({ unit: "grapheme-composite", maxLength: 40 });
+const text = fc.string({ unit: "grapheme-composite", maxLength: 40, size: "max" });
 /** The other library refuses this name, to protect the prototype of objects. */
 const key = text.filter((name) => name !== "__proto__");
 const leaf = fc.oneof(

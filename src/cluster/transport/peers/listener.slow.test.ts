@@ -329,7 +329,7 @@ describe("invalid data", () => {
   test("after the magic bytes closes only its own connection", async (t) => {
     const server = await listening(t);
     const good = await greeted(server, { ...hello, channel: "control" });
-    const noises = fc.sample(fc.uint8Array({ minLength: 1, maxLength: 300 }), 40);
+    const noises = fc.sample(fc.uint8Array({ minLength: 1, maxLength: 300, size: "max" }), 40);
     for (const noise of noises) {
       const socket = dial(server);
       socket.end(Buffer.concat([RAFT_MAGIC, noise]));

@@ -248,10 +248,13 @@ describe("the handshake", () => {
   const identity: fc.Arbitrary<PeerIdentity> = fc.record({
     clusterName: fc.constantFrom("proglog", ""),
     clusterId: fc.constantFrom("", "0123456789abcdef0123456789abcdef"),
-    name: fc.string({ unit: "grapheme", maxLength: 20 }),
+    name: fc.string({ unit: "grapheme", maxLength: 20, size: "max" }),
     replicaId: fc.maxSafeNat(),
     featureLevelMax: fc.nat(2 ** 32 - 1),
-    program: fc.record({ heldLevel: fc.nat(2 ** 32 - 1), version: fc.string({ maxLength: 20 }) }),
+    program: fc.record({
+      heldLevel: fc.nat(2 ** 32 - 1),
+      version: fc.string({ maxLength: 20, size: "max" }),
+    }),
     damaged: fc.boolean(),
     committedIndex: fc.maxSafeNat(),
   });
@@ -307,7 +310,7 @@ describe("the handshake", () => {
       survives(() => decodeHelloResponse(changed));
     });
     fc.assert(property, { numRuns: 2_000 });
-    const random = fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
+    const random = fc.property(fc.uint8Array({ maxLength: 200, size: "max" }), (bytes) => {
       survives(() => decodeHello(bytes));
       survives(() => decodeHelloResponse(bytes));
     });

@@ -130,7 +130,7 @@ test("connections with an unknown protocol are closed", async () => {
     ...loopback,
     protocols: [one, http2Protocol(() => assert.fail())],
   });
-  const noises = fc.sample(fc.uint8Array({ minLength: 24, maxLength: 100 }), 50);
+  const noises = fc.sample(fc.uint8Array({ minLength: 24, maxLength: 100, size: "max" }), 50);
   const likeTls = Uint8Array.of(0x16, 0x03, ...new Uint8Array(22));
   for (const noise of [likeTls, ...noises]) {
     // The server responds to noise that starts like TLS, and a socket with unread data never closes.

@@ -25,7 +25,7 @@ export const entry: fc.Arbitrary<Entry> = fc
     type: fc.constantFrom(0, 1, 2, 3, 4),
     recordCount: fc.nat(1_000),
     payload: fc.oneof(
-      fc.uint8Array({ maxLength: 100 }),
+      fc.uint8Array({ maxLength: 100, size: "max" }),
       fc.nat(10_000).map((length) => new Uint8Array(length).fill(length)),
     ),
   })

@@ -49,7 +49,7 @@ const payload = fc.oneof(
     .map(([id, changes]) => encodeOffsetsEntry(id, changes)),
   groupId.map(encodeDeletedEntry),
 );
-const payloads = fc.array(payload, { maxLength: 20 });
+const payloads = fc.array(payload, { maxLength: 20, size: "max" });
 
 function tableOf(entries: readonly Uint8Array[]): GroupTable {
   const table = new GroupTable();

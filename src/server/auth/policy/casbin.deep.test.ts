@@ -360,7 +360,7 @@ describe("policies and Casbin", () => {
       fc.asyncProperty(
         fc.constantFrom(...models),
         fc.boolean(),
-        fc.array(fields, { minLength: 1, maxLength: 40 }),
+        fc.array(fields, { minLength: 1, maxLength: 40, size: "max" }),
         async (effect, hasPriority, lines) => {
           const first = hasPriority && effect !== SUBJECT_PRIORITY ? "priority, " : "";
           const model = modelOf({
@@ -403,7 +403,7 @@ describe("policies and Casbin", () => {
       fc.asyncProperty(
         fc.constantFrom(...matchers),
         fc.constantFrom(ALLOW_ONLY, DENY_OVERRIDE, ALLOW_AND_DENY, PRIORITY),
-        fc.array(line, { minLength: 1, maxLength: 20 }),
+        fc.array(line, { minLength: 1, maxLength: 20, size: "max" }),
         async (matcher, effect, lines) => {
           const model = modelOf({ fields: "sub, obj, act, eft", more: G, effect, matcher });
           const text = lines.map((fields) => `p, ${fields.join(", ")}`).join("\n");

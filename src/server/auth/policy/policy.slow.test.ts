@@ -135,7 +135,7 @@ describe("policy", () => {
       '"',
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(word, { maxLength: 40 }), async (words) => {
+      fc.asyncProperty(fc.array(word, { maxLength: 40, size: "max" }), async (words) => {
         const text = words.join("");
         const policy = await parsePolicy(DEFAULT_MODEL, text).catch((caught: unknown) => {
           assert.equal(ProglogError.from(caught).code, "CONFIGURATION");
