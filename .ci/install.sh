@@ -61,7 +61,7 @@ install_script_linters() {
 # Usage: install_for LIST, where LIST is a file with the paths of test files.
 #
 # A test names each program that it needs in a string, for `commandExists`. So this function searches the tests, and
-# the test code that they import, for those strings.
+# the TypeScript that they import, for those names in double quotes. It does not see shell commands or Markdown.
 install_for() {
   local sources packages=()
   xargs node --import ./scripts/typescript.mjs test/ci/imports.ts <"$1" >"$tools/sources" || return

@@ -15,7 +15,7 @@
  *                                         the timeout of each test changes in proportion
  *     npm test -- --debug-telemetry       servers write metrics-*.log and traces-*.log, and the folder is printed
  *
- * In a folder below the checkout, `npm test` runs the tests of that folder.
+ * In a folder below `test/`, `sim/` or `bench/`, `npm test` runs the tests of that folder.
  *
  * Starting a process per file would take longer than most tests, so a few processes run the files
  * from one queue. Files must therefore not use hooks outside a `describe`, and must close what they
@@ -25,7 +25,7 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
-import { parseArgs } from "node:util";
+import { parseArgs, type ParseArgsConfig } from "node:util";
 
 import { untilCpuIsIdle } from "./runner/idle-cpu.ts";
 import { Progress } from "./runner/progress.ts";
@@ -67,7 +67,7 @@ function printSummary(tally: Tally, filesCount: number, seconds: number, given: 
   const lines = [...slowestFiles(tally), ...skippedByReason(tally.skipped)];
   for (const name of tally.failed) lines.push(`failed: ${name}`);
   if (tally.failedFiles.size > 0) {
-    lines.push(`repeat: ${tier.command} ${[...tally.failedFiles].join(" ")} --seed ${seed}`);
+    lines.push(`repeat: ${tier.command} ${[...tally.failedFiles].join(" ")} --seed=${seed}`);
   }
   const slowest = tally.slowest.map((line) => `${seconds1(line.durationMs)} ${line.name}`);
   if (isVerbose) lines.push(`slowest: ${slowest.join("\n         ")}`);
@@ -144,8 +144,16 @@ function build(): boolean {
   return spawnSync(process.execPath, [setup, "--build"], { stdio: "inherit" }).status === 0;
 }
 
+function parseOrRefuse<T extends ParseArgsConfig>(config: T): ReturnType<typeof parseArgs<T>> {
+  try {
+    return parseArgs(config);
+  } catch (error) {
+    refuse(`${(error as Error).message}\nThe options are at the top of test/all.ts.`);
+  }
+}
+
 function readArguments(): Arguments {
-  const { values, positionals } = parseArgs({
+  const { values, positionals } = parseOrRefuse({
     allowPositionals: true,
     options: {
       tier: { type: "string", default: "unit" },
@@ -186,10 +194,12 @@ function readArguments(): Arguments {
 async function main(): Promise<number> {
   const given = readArguments();
   const { tier, selectors, list, namePattern, root, debugTelemetry, excluded } = given;
-  const files = findFiles(root, tier, selectors).filter(
-    (name) => !excluded.some((part) => name.includes(part)),
-  );
-  if (files.length === 0) refuse(`no test file of this tier matches ${selectors.join(" ")}`);
+  const found = findFiles(root, tier, selectors);
+  // Beside a correct path, a mistyped one would otherwise go unnoticed.
+  const unmatched = selectors.filter((part) => !found.some((name) => name.includes(part)));
+  if (unmatched.length > 0) refuse(`no test file of this tier matches ${unmatched.join(" ")}`);
+  const files = found.filter((name) => !excluded.some((part) => name.includes(part)));
+  if (files.length === 0) refuse("no test file of this tier is left to run");
   if (list) {
     process.stdout.write(`${files.join("\n")}\n`);
     return 0;
@@ -211,7 +221,7 @@ async function main(): Promise<number> {
   if (tally.passed + tally.failed.length + tally.skipped.length === 0) {
     refuse(namePattern === undefined ? "no test was run" : `no test is named like ${namePattern}`);
   }
-  // With this variable, skipped tests count as a failure.
+  // With this variable, a test that lacks a requirement fails. Other skipped tests are only listed.
   if (process.env["PROGLOG_REQUIRE_ALL"] === "1") {
     const missing = tally.skipped.filter(({ reason }) => reason?.startsWith(MISSING) === true);
     tally.failed.push(...missing.map(told));

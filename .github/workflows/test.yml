@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [always, group-1, group-2, group-3, group-4]
+        part: [always, group-1, group-2, group-3, group-4, slow-node26, slow-node20]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # The parts install Debian's packages, and their tests create mounts, namespaces and containers.

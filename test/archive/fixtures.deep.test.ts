@@ -13,6 +13,7 @@ import type { ObjectStore } from "../../src/storage/archive/index.ts";
 import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { ProducerTable } from "../../src/cluster/replica/index.ts";
+import { fixturesSince } from "../fixtures/recorded.ts";
 import { untilArchived } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
@@ -151,14 +152,7 @@ for (const [release, firstIndex] of Object.entries({ "release-0.7.0": 19, "relea
   });
 }
 
-for (const release of [
-  "release-0.3.0",
-  "release-0.4.0",
-  "release-0.5.0",
-  "release-0.6.0",
-  "release-0.7.0",
-  "release-0.8.0",
-]) {
+for (const release of fixturesSince("0.3.0")) {
   for (const source of ["archive", "backup"]) {
     test(`the ${source} of ${release} restores whole, and its open transaction is aborted`, async (t) => {
       const { killed, restored } = expectedOf(release);
@@ -205,7 +199,7 @@ function tieredFixture(t: TestContext, release: string) {
   return { tiered, restored, settings, setClock: continueClock(t, tiered) };
 }
 
-for (const release of ["release-0.4.0", "release-0.5.0", "release-0.7.0", "release-0.8.0"]) {
+for (const release of ["release-0.4.0", "release-0.5.0", ...fixturesSince("0.7.0")]) {
   test(`the tiered archive of ${release} restores whole`, async (t) => {
     const { tiered, restored, settings, setClock } = tieredFixture(t, release);
     await using server = await startRestored(t, openStore(settings.archive, { env: {} }));

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { runGit } from "../runner/git.ts";
 import { needsClone } from "../support/package.ts";
-import { runProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { ALWAYS, findGroup, GROUPS } from "./groups.ts";
 import { DEEP_ON_NODE_20, findTestFiles } from "./plan.ts";
@@ -27,7 +27,7 @@ test("the files that the plan names exist", () => {
 test("no test file is in a folder that the runner does not search", needsClone, () => {
   const patterns = ["*.test.ts", "*.test.tsx", "*.system.ts"];
   const list = (flag: string) =>
-    runProgram("git", ["-c", "safe.directory=*", "ls-files", flag, ...patterns]).split("\n");
+    (runGit(root, ["ls-files", flag, ...patterns]) ?? assert.fail("git has failed")).split("\n");
   const known = new Set(["", ...files, ...list("--deleted")]);
   assert.deepEqual(
     list("--cached").filter((file) => !known.has(file)),

@@ -1,23 +1,12 @@
 /** Decides which test files run in every landing, and divides the others into groups that take turns. */
-import { readdirSync } from "node:fs";
-import { join } from "node:path";
-
-import { root } from "../support/root.ts";
-
-/** The newest release in `test/fixtures`, such as "0.8.0". */
-function lastRelease(): string | undefined {
-  return readdirSync(join(root, "test", "fixtures"))
-    .flatMap((name) => /^release-(.+)$/.exec(name)?.[1] ?? [])
-    .sort((a, b) => a.localeCompare(b, "en", { numeric: true }))
-    .at(-1);
-}
+import { LAST_RELEASE } from "../fixtures/recorded.ts";
 
 /** The files that every landing runs on Node 24, in addition to `npm test`. */
 export const ALWAYS: readonly string[] = [
   "sim/storms.deep.test.ts",
   "test/log/releases.deep.test.ts",
   "test/archive/fixtures.deep.test.ts",
-  `test/system/upgrade/upgrade-${lastRelease() ?? ""}.system.ts`,
+  `test/system/upgrade/upgrade-${LAST_RELEASE}.system.ts`,
   "test/system/cluster/chaos.system.ts",
   "test/system/kafka/kafka-clients-first.system.ts",
 ];

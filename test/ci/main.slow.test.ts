@@ -47,14 +47,14 @@ describe("the plan of .ci/run", needsGit, () => {
     const seed = Number.parseInt(git("rev-parse", "HEAD").slice(0, 7), 16);
     const { quick, simulation, system, command } = plan();
     assert.deepEqual([quick, simulation, system], [[QUICK], [STORMS], [SYSTEM[seed % 4]]]);
-    assert.deepEqual(command, [`.ci/run always changed group-${(seed % 4) + 1} --seed ${seed}`]);
+    assert.deepEqual(command, [`.ci/run always changed group-${(seed % 4) + 1} --seed=${seed}`]);
   });
 
   test("takes another group and seed, and names what it leaves out", (t) => {
     const { system, seed, summary = [] } = setUp(t).plan("--group", "3", "--seed", "8");
     assert.deepEqual([system, seed], [[SYSTEM[2]], ["8"]]);
-    const leftOut = summary.flatMap((line) => /^Left out: (\S+),/.exec(line)?.[1] ?? []);
-    assert.deepEqual(leftOut, ["group-1", "group-2", "group-4"]);
+    const leftOut = summary.flatMap((line) => /^Left out: (\S+)\./.exec(line)?.[1] ?? []);
+    assert.deepEqual(leftOut, ["group-1", "group-2", "group-4", "slow-node26", "slow-node20"]);
     assert.ok(summary.includes(`  ${GROUPS["group-4"][0]}`));
   });
 
@@ -64,7 +64,8 @@ describe("the plan of .ci/run", needsGit, () => {
     assert.deepEqual([all["deep"], all["system"]], [[SLOW], [...SYSTEM].sort()]);
     for (const stage of ["node20", "node26"]) assert.deepEqual(all[stage], [QUICK, SLOW].sort());
     assert.equal(all["summary"]?.at(-1), "Left out: nothing.");
-    const ofParts = ["always", ...GROUP_NAMES].flatMap((part) => stepsIn(plan(part)));
+    const parts = ["always", ...GROUP_NAMES, "slow-node20", "slow-node26"];
+    const ofParts = parts.flatMap((part) => stepsIn(plan(part)));
     assert.deepEqual(ofParts.sort(), stepsIn(all));
   });
 
@@ -88,6 +89,16 @@ describe("the plan of .ci/run", needsGit, () => {
     git("mv", renamed, newName);
     git("rm", "--quiet", deleted);
     assert.deepEqual(plan("changed")["system"], [edited, newName, untracked].sort());
+  });
+
+  test("counts the rollback tests as changed if a feature in their table has changed", (t) => {
+    const { git, commit, plan } = setUp(t);
+    const rollback = "test/system/upgrade/upgrade-0.2.0.system.ts";
+    commit({ [rollback]: "", "test/system/upgrade/upgrade-sorted.system.ts": "" });
+    commit({ ".ci/passed": git("rev-parse", "HEAD") });
+    assert.equal(plan("changed")["system"], undefined);
+    commit({ "test/system/upgrade/features/delays.ts": "changed" });
+    assert.deepEqual(plan("changed")["system"], [rollback]);
   });
 
   test("has every file if the record is no commit of this repository", (t) => {

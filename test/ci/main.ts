@@ -2,7 +2,7 @@
  * Reads the arguments of `.ci/run`, which describes them, and writes its plan into the folder that `--out` names:
  *
  *     STAGE      the stage's test files, one on each line; missing if the stage does not run
- *     seed       the seed of the property tests on the deeper tiers and the other versions of Node
+ *     seed       the seed of the property tests after the quick stage
  *     command    the command that repeats this run, also on another commit
  *     summary    what the run includes, and what it leaves out
  *
@@ -15,19 +15,28 @@ import { parseArgs } from "node:util";
 import { parseSeed, seedOfCommit } from "../runner/seed.ts";
 import { root as checkout } from "../support/root.ts";
 import { findChanged, RECORD } from "./changed.ts";
-import { findGroup } from "./groups.ts";
+import { findGroup, GROUP_NAMES } from "./groups.ts";
 import { findTestFiles, groupOfSeed, isSelected, PARTS, STAGES, stepsOf } from "./plan.ts";
 import type { Part, Step } from "./plan.ts";
 
-function readParts(names: readonly string[], group: string | undefined, root: string): Part[] {
-  if (names.length === 0) {
-    const name = group === undefined ? groupOfSeed(seedOfCommit(root)) : `group-${group}`;
-    return ["always", "changed", partNamed(name)];
+function readParts(names: readonly string[], groups: readonly string[], root: string): Part[] {
+  if (groups.length > (names.length === 0 ? 1 : 0)) {
+    throw new Error(
+      "--group selects one group for a landing. For several, name them: group-1 group-2.",
+    );
   }
-  if (group !== undefined) throw new Error("--group cannot be combined with the names of parts.");
-  return names.flatMap((name) =>
-    name === "all" ? PARTS.filter((part) => part !== "changed") : [partNamed(name)],
-  );
+  if (names.length > 0) {
+    return names.flatMap((name) =>
+      name === "all" ? PARTS.filter((part) => part !== "changed") : [partNamed(name)],
+    );
+  }
+  const [number] = groups;
+  const group =
+    number === undefined
+      ? groupOfSeed(seedOfCommit(root))
+      : GROUP_NAMES.find((name) => name === `group-${number}`);
+  if (group === undefined) throw new Error(`--group must be from 1 to ${GROUP_NAMES.length}.`);
+  return ["always", "changed", group];
 }
 
 function partNamed(name: string): Part {
@@ -49,8 +58,8 @@ function describeLeftOut(leftOut: readonly Step[]): string[] {
   return PARTS.flatMap((part) => {
     const steps = leftOut.filter((step) => step.part === part);
     if (steps.length === 0) return [];
-    const heading = `Left out: ${part}, with these numbers of files: ${countByStage(steps)}.`;
-    if (part === "quick") return [heading];
+    const heading = `Left out: ${part}. Its files, by stage: ${countByStage(steps)}.`;
+    if (part === "quick" || part.startsWith("slow-")) return [heading];
     const names = steps.map(({ file }) => (part === "always" ? file : findGroup(file)?.prefix));
     return [heading, `  ${[...new Set(names)].join(" ")}`];
   });
@@ -60,7 +69,7 @@ function main(): void {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
     options: {
-      group: { type: "string" },
+      group: { type: "string", multiple: true, default: [] },
       seed: { type: "string" },
       list: { type: "boolean", default: false },
       out: { type: "string" },
@@ -73,16 +82,16 @@ function main(): void {
   if (seed === undefined) throw new Error(`--seed must be a 32-bit integer, not "${values.seed}".`);
 
   const files = findTestFiles(root);
-  const paths = parts.includes("changed") ? findChanged(root) : new Set<string>();
-  const changed = new Set(files.filter((file) => paths?.has(file) ?? true));
+  const found = parts.includes("changed") ? findChanged(root, files) : [];
+  const changed = new Set(found ?? files);
   const steps = files.flatMap(stepsOf);
   const selected = steps.filter((step) => isSelected(step, parts, changed));
   const leftOut = steps.filter((step) => !isSelected(step, parts, changed));
 
-  const command = `.ci/run ${parts.join(" ")} --seed ${seed}`;
-  const summary = [`${command} has these numbers of files: ${countByStage(selected)}.`];
-  if (paths === undefined) {
-    summary.push(`Git does not have the commit in ${RECORD}, so all files count as changed.`);
+  const command = `.ci/run ${parts.join(" ")} --seed=${seed}`;
+  const summary = [command, `Included files, by stage: ${countByStage(selected)}.`];
+  if (found === undefined) {
+    summary.push(`Git cannot find the commit in ${RECORD}, so all files count as changed.`);
   } else if (parts.includes("changed")) {
     summary.push(`Test files that have changed since the commit in ${RECORD}: ${changed.size}.`);
   }

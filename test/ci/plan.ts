@@ -15,7 +15,14 @@ export const STAGES = [
 export type Stage = (typeof STAGES)[number];
 
 /** What the arguments of `.ci/run` can select. */
-export const PARTS = ["quick", "always", "changed", ...GROUP_NAMES] as const;
+export const PARTS = [
+  "quick",
+  "always",
+  "changed",
+  ...GROUP_NAMES,
+  "slow-node26",
+  "slow-node20",
+] as const;
 export type Part = (typeof PARTS)[number];
 
 /** A test file in one stage. */
@@ -55,7 +62,7 @@ export function stepsOf(file: string): Step[] {
   const ownPart = ALWAYS.includes(file) ? "always" : group;
   return [
     { file, stage, part: stage === "quick" ? "quick" : ownPart },
-    ...stagesOnOtherNodes(file).map((other) => ({ file, stage: other, part: group })),
+    ...stepsOnOtherNodes(file, group),
   ];
 }
 
@@ -65,9 +72,16 @@ function stageOnNode24(file: string): Stage {
   return SIMULATED.test(file) ? "simulation" : "deep";
 }
 
-function stagesOnOtherNodes(file: string): Stage[] {
-  if (TIERS.unit.files.test(file)) return ["node26", "node20"];
-  return DEEP_ON_NODE_20.includes(file) ? ["node20_deep"] : [];
+/** The slow tests on the other versions would add a third to each group, so they are parts of their own. */
+function stepsOnOtherNodes(file: string, group: Group): Step[] {
+  if (DEEP_ON_NODE_20.includes(file)) return [{ file, stage: "node20_deep", part: group }];
+  if (!TIERS.unit.files.test(file)) return [];
+  const isSlow = TIERS.unit.onlyIfNamed.test(file);
+  return (["node26", "node20"] as const).map((stage) => ({
+    file,
+    stage,
+    part: isSlow ? `slow-${stage}` : group,
+  }));
 }
 
 /** A file in `changed` runs in all its stages. `always` and `changed` include the whole quick stage. */

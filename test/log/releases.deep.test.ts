@@ -6,6 +6,7 @@ import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { HEARTBEAT, SYNC_GROUP } from "../../src/protocols/kafka/messages/index.ts";
 import { offsetOf } from "../kafka/raw-producer.ts";
+import { fixturesSince } from "../fixtures/recorded.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { sparseSegmentsIn } from "../fixtures/level-6.ts";
 import { sortedSegmentsIn } from "../fixtures/level-7.ts";
@@ -77,7 +78,7 @@ test("the directories of release-0.5.0 have local and cold sparse segments", (t)
   }
 });
 
-for (const release of ["release-0.7.0", "release-0.8.0"]) {
+for (const release of fixturesSince("0.7.0")) {
   test(`the first segment of ${release} is sorted, and cold in the tiered directory`, (t) => {
     assert.deepEqual(sortedSegmentsIn(copyOf(t, release, "killed")), [1]);
     assert.deepEqual(sortedSegmentsIn(copyOf(t, release, "tiered")), []);
@@ -111,15 +112,7 @@ test("the directories of release-0.8.0 have jobs with receipts", () => {
   assert.deepEqual(tiered?.level8, killed.level8);
 });
 
-for (const release of [
-  "release-0.2.0",
-  "release-0.3.0",
-  "release-0.4.0",
-  "release-0.5.0",
-  "release-0.6.0",
-  "release-0.7.0",
-  "release-0.8.0",
-]) {
+for (const release of fixturesSince("0.2.0")) {
   const fixtures = expectedOf(release);
   for (const [name, isMerged] of VARIANTS) {
     const expected = fixtures[name];

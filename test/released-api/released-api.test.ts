@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import type { ServerStatus } from "../../src/base/index.ts";
 import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
+import { releasesSince } from "../fixtures/recorded.ts";
 import { observeNames } from "./names.ts";
 import { observeMessage, observeOpenApi, observeRoutes } from "./observe.ts";
 
@@ -54,7 +55,7 @@ test("the OpenAPI document keeps its operations, schemas, fields and statuses", 
   assert.deepEqual(lostOf(openApi, observeOpenApi(OPENAPI)), []);
 });
 
-for (const release of ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"]) {
+for (const release of releasesSince("0.4.0")) {
   test(`the flags, variables, routes, messages, codes, metrics and chart values of ${release} remain`, async () => {
     const path = new URL(`../fixtures/release-${release}/names.json`, import.meta.url);
     const released = JSON.parse(readFileSync(path, "utf8")) as Names;

@@ -3,16 +3,14 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { GROUP_NAMES } from "../ci/groups.ts";
-import { STAGES } from "../ci/plan.ts";
+import { PARTS, STAGES } from "../ci/plan.ts";
 import { root } from "../support/root.ts";
 
 test("the workflow that gates a release runs every part of .ci/run", () => {
   const workflow = readFileSync(join(root, ".github/workflows/test.yml"), "utf8");
-  assert.deepEqual(/^ +part: \[(.+)\]/m.exec(workflow)?.[1]?.split(", "), [
-    "always",
-    ...GROUP_NAMES,
-  ]);
+  // `always` includes `quick`, and `changed` adds nothing to the others.
+  const parts = PARTS.filter((part) => part !== "quick" && part !== "changed");
+  assert.deepEqual(/^ +part: \[(.+)\]/m.exec(workflow)?.[1]?.split(", "), parts);
 });
 
 test(".ci/run defines and runs every stage of the plan", () => {

@@ -196,6 +196,12 @@ describe("the test runner", () => {
     assert.equal(runAll(t, files, ["src/none"]).code, 2);
     assert.equal(runAll(t, files, ["--name", "none"]).code, 2);
   });
+
+  test("rejects a mistyped option, and a mistyped path beside a correct one", (t) => {
+    const files = { "src/a.test.ts": PASSES };
+    assert.equal(runAll(t, files, ["--sed", "7"]).code, 2);
+    assert.equal(runAll(t, files, ["src/a", "src/none"]).code, 2);
+  });
 });
 
 describe("a test with a missing requirement", () => {
@@ -250,7 +256,7 @@ describe("the seed of property tests", () => {
     const exits = 'test("x", () => process.exit(0));';
     const mixed = { "src/a.test.ts": FAILS, "src/b.test.ts": PASSES, "src/c.test.ts": exits };
     const { out } = runAll(t, mixed, ["--seed", "7", "--workers", "1"]);
-    assert.match(out, /^repeat: npm test -- src\/a\.test\.ts src\/c\.test\.ts --seed 7$/m);
+    assert.match(out, /^repeat: npm test -- src\/a\.test\.ts src\/c\.test\.ts --seed=7$/m);
   });
 });
 

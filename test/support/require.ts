@@ -5,7 +5,7 @@ export const MISSING = "MISSING: ";
 
 /**
  * Options for a test that needs a program or a permission. Without it, the test is skipped with the
- * reason. With `PROGLOG_REQUIRE_ALL=1`, as in CI, the runner counts every skipped test as a
+ * reason. With `PROGLOG_REQUIRE_ALL=1`, as in CI, the runner counts such a test as a
  * failure.
  *
  *     test("…", skipUnless(commandExists("tar"), "the program tar"), async () => …)

@@ -10,6 +10,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import { findFiles } from "../../repository/snippets.ts";
+import { releasesSince } from "../../fixtures/recorded.ts";
 import { pack } from "../../support/package.ts";
 import { cleanEnvironment, makeFolder, runProgram } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
@@ -34,7 +35,7 @@ test("the packed file works in test runners", async (t) => {
     const page = readFileSync(join(root, "docs", name), "utf8");
     for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   }
-  for (const release of ["0.5.0", "0.6.0", "0.7.0", "0.8.0"]) {
+  for (const release of releasesSince("0.5.0")) {
     const examples = readFileSync(join(folder, `examples-${release}.md`), "utf8");
     for (const [path, text] of findFiles(examples)) {
       write(join(folder, dirname(path), `released-${release}-${basename(path)}`), text);

@@ -1,4 +1,5 @@
 /** Upgrades one cluster of a release and rolls it back, with all features that `features/index.ts` lists for it. */
+import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
@@ -21,6 +22,7 @@ export function testRollback(release: Release): void {
 
 async function run(t: TestContext, release: Release): Promise<void> {
   const rows = FEATURES.filter(({ from }) => from.includes(release));
+  assert.ok(rows.length > 0, `features/index.ts has no row for ${release}`);
   const folder = makeFolder(t);
   const archive = join(folder, "archive");
   const released = installRelease(folder, release);

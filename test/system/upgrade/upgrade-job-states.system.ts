@@ -1,6 +1,6 @@
 /**
  * The outcomes of jobs are stored without a feature level, so 0.6.0 can run in between and drop them. Whatever it does
- * meanwhile, no job may be `finished` unless its handler has succeeded.
+ * meanwhile, no job may be `finished` unless its handler has succeeded. A restore must keep the ids of jobs too.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

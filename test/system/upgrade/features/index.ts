@@ -61,13 +61,13 @@ export const FEATURES: readonly Row[] = [
   // A delay would raise the log to level 8. For 0.4.0, `upgradeAndGoBack` holds a lower level anyway.
   { feature: delays, from: ["0.5.0"], upgradedFlags: ["--feature-level-max", "7"] },
   { feature: schemas, from: ["0.4.0", "0.5.0", "0.8.0"] },
-  { feature: merges, from: ["0.5.0"], flags: PACK_MERGE_FLAGS },
-  { feature: tiering, from: ["0.4.0", "0.5.0"], flags: TIERING_FLAGS },
+  { feature: merges, from: ["0.5.0"], flags: PACK_MERGE_FLAGS, isArchived: true },
+  { feature: tiering, from: ["0.4.0", "0.5.0"], flags: TIERING_FLAGS, isArchived: true },
   { feature: skippedErasures, from: ["0.6.0", "0.8.0"] },
   { feature: keptJobs, from: ["0.7.0", "0.8.0"] },
   { feature: jobQueues, from: ["0.8.0"] },
   { feature: restores, from: ["0.3.0", "0.4.0", "0.5.0", "0.7.0", "0.8.0"], isArchived: true },
-  { feature: sorting, from: ["0.7.0", "0.8.0"], flags: SORT_FLAGS },
+  { feature: sorting, from: ["0.7.0", "0.8.0"], flags: SORT_FLAGS, isArchived: true },
   { feature: largeGzipRecords, from: ["0.7.0"] },
   { feature: earlyJobIds, from: ["0.7.0"] },
 ];
