@@ -10,6 +10,9 @@ import { EngineRun } from "./engine-run.ts";
 /** System calls of the paused process finish within this time. */
 const SETTLE_MS = 50;
 const MERGE_TRIES_MAX = 2_000;
+const EXTRA_CUTS_MAX = 50;
+/** With fewer acknowledged records, a run would prove little. */
+export const RECORDS_PER_CUT_MIN = 10;
 
 /** An ext4 file system in a file. */
 class Image implements Disposable {
@@ -92,7 +95,9 @@ export async function cutPower(seed: number, cuts: number, duringMerges = false)
   using image = new Image();
   const run = new EngineRun(join(image.point, "data"), join(image.outside, "said"));
   if (duringMerges) await run.allowMerges();
-  for (let cut = 1; cut <= cuts; cut++) {
+  // On a busy machine, the process appends little between two cuts, so further cuts follow.
+  const hasTooFewRecords = (): boolean => run.acknowledged <= RECORDS_PER_CUT_MIN * cuts;
+  for (let cut = 1; cut <= cuts || (hasTooFewRecords() && cut <= cuts + EXTRA_CUTS_MAX); cut++) {
     await using child = run.start({ rewrites: true });
     await child.opened();
     await sleep(50 + below(random, 250));
