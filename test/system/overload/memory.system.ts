@@ -219,6 +219,8 @@ async function serve(t: TestContext): Promise<Omit<Server, "others"> & AsyncDisp
   ]);
   flags.push("--external-port", String(externalPort), "--health-port", String(healthPort));
   flags.push("--advertise-external-addr", `127.0.0.1:${externalPort}`);
+  // In a pod, the server reads this limit from its cgroup. Without it, its garbage budgets would fit the whole machine.
+  flags.push(`--memory-limit=${MEMORY_MIB}MiB`);
   const env = { NODE_OPTIONS: `--max-old-space-size=${HEAP_MIB}` };
   const agent = new AgentProcess({ dataDir: join(folder, "data"), flags, env });
   const address = await agent.ready;
