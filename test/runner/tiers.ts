@@ -107,7 +107,7 @@ export const TIERS = {
       "/cluster.system",
       "/disk-full-cluster.",
     ],
-    // The regular client of `memory` has one attempt, and loses its connection if the server gets too little processor time.
+    // The regular client of `memory` has one attempt, and loses its connection if the server gets too little CPU time.
     alone: /\/(chaos|memory)\./,
     // Building the image can take ten minutes beside other tests.
     silentMsMax: 1_200_000,
