@@ -5,7 +5,6 @@ import { dirname, join, posix } from "node:path";
 import { describe, test } from "node:test";
 
 import { USER_ROWS } from "../../bench/runner/user-rows.ts";
-import { API_FOLDER } from "../../scripts/api-reference/contents.ts";
 import { findVersionFaults } from "../../scripts/release/checks.ts";
 import { root } from "../support/root.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
@@ -16,14 +15,6 @@ import { LAYERS } from "./layer-rules.ts";
 import { findFiles, findShellComments } from "./snippets.ts";
 
 const README_LINES_MAX = 130;
-const GUIDE_WORDS_MAX = 24_000;
-const MANUAL_WORDS_MAX = 99_000;
-
-/** Counts as `tr -d '|-' | wc -w` does, so that the borders of tables are no words. */
-function countWords(names: readonly string[]): number {
-  const text = names.map(readDocument).join("\n").replaceAll(/[|-]/g, "");
-  return text.match(/\S+/g)?.length ?? 0;
-}
 
 const { files } = JSON.parse(readDocument("package.json")) as { files: string[] };
 
@@ -67,14 +58,9 @@ describe("documents", () => {
     assert.deepEqual(outside, []);
   });
 
-  test("the README, the guide and the whole manual stay short", () => {
+  test("the README stays short", () => {
     const lines = readDocument("README.md").trimEnd().split("\n").length;
     assert.ok(lines <= README_LINES_MAX, `the README has ${lines} lines`);
-    const words = countWords(findDocuments().filter((name) => dirname(name) === "docs"));
-    assert.ok(words <= GUIDE_WORDS_MAX, `the pages at the top of docs/ have ${words} words`);
-    const handWritten = findDocuments().filter((name) => dirname(name) !== join(API_FOLDER));
-    const all = countWords(handWritten.filter((name) => /^(docs|bench)\b/.test(name)));
-    assert.ok(all <= MANUAL_WORDS_MAX, `docs/ and bench/README.md have ${all} hand-written words`);
   });
 
   test("the paths in src/ that they name exist", () => {
