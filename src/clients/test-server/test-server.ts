@@ -225,8 +225,8 @@ export interface TestServer extends AsyncDisposable {
   records(topic: string, options?: TestRecordsOptions): Promise<ReadRecord[]>;
   /**
    * Deletes records, delayed records, retries, dead letters and `dedupeId` windows while the application
-   * keeps running, and empties this process's tables. It keeps connections, topics, group members,
-   * producers, schemas, schedules, offsets and the clock.
+   * keeps running, resets `ratePerSecond`, and empties this process's tables. It keeps connections, topics,
+   * group members, producers, schemas, schedules, offsets and the clock.
    *
    * It aborts open transactions, which fences their producers. It aborts workers' handlers, and waits for
    * Kafka handlers until they stall for 2 s.

@@ -233,6 +233,20 @@ describe("a manual clock", () => {
     assert.deepEqual([server.now(), timestampMs, clientsMs], Array(3).fill(START_MS + 5));
   });
 
+  test("clear() resets ratePerSecond, so that each test starts like the first", async () => {
+    await using server = await startTestServer(OPTIONS);
+    const jobs = server.client().topic("jobs");
+    let handled = 0;
+    await jobs.produce({ value: null });
+    void jobs.consumer("g", { ratePerSecond: 1 }).run(() => handled++);
+    await server.idle();
+    assert.equal(handled, 1);
+    await server.clear();
+    for (const value of "ab") await jobs.produce({ value });
+    await server.idle();
+    assert.equal(handled, 2);
+  });
+
   test("idle() does not wait for ratePerSecond, and a job id is forgotten a day after its job has ended", async () => {
     await using server = await startTestServer(OPTIONS);
     const jobs = server.client().topic("jobs");

@@ -75,4 +75,5 @@ export {
 export { DEAD_LETTERS, type Outcomes, type Ranges, type StoredGroups } from "./values.ts";
 export { endLease } from "./leases.ts";
 export { hasPrioritizedLanes, hasReservedLane } from "./priorities.ts";
+export { resetRate } from "./throttle.ts";
 export { readToken } from "./token.ts";

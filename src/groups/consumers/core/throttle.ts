@@ -43,6 +43,11 @@ export function chargeRate(group: Group, { ratePerSecond }: Throttle, records: n
   group.rateUsedUntilMs = creditSinceMs(group, recordMs) + records * recordMs;
 }
 
+/** Gives the group the full credit of a new one. */
+export function resetRate(group: Group): void {
+  group.rateUsedUntilMs = group.rateAllowsAtMs = -Infinity;
+}
+
 function creditSinceMs({ rateUsedUntilMs, context }: Group, recordMs: number): number {
   return Math.max(rateUsedUntilMs, context.elapsedMs - limits.rateBurstMs - recordMs);
 }

@@ -1,6 +1,6 @@
 /** Lets a test server discard all unfinished work. Consumer groups and cron schedules are not deleted. */
 import { randomId } from "#base";
-import { endLease } from "#groups/consumers/core";
+import { endLease, resetRate } from "#groups/consumers/core";
 import type { Due, Group, Source } from "#groups/consumers/core";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { DelayedTopic } from "./delays/delayed-topic.ts";
@@ -42,6 +42,7 @@ function skipToEnd(groups: ActiveGroups, group: Group): void {
     logs.map((log) => [group.partitions[log.partition] as Source, log.stableOffset]),
   );
   core.reset(group, ends, group.order, randomId(deps.random));
+  resetRate(group);
   group.wake();
 }
 
