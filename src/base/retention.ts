@@ -64,6 +64,8 @@ export interface GroupProgress {
   /** For a worker group: of the records from `offset` up to `cursor`, only `pendingRecords` are unfinished. */
   readonly cursor?: number;
   readonly pendingRecords?: number;
+  /** Returns the average uncompressed size of those records, if it is known. This can start reads. */
+  readonly pendingRecordBytes?: () => number | undefined;
 }
 
 /** The progress of each group of a topic. */

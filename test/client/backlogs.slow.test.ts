@@ -119,6 +119,27 @@ test("cancellations, duplicates and schedules succeed beside rejected records of
   assert.deepEqual([duplicate, await mails.pending("reminder")], [true, undefined]);
 });
 
+test("tiny postponed jobs do not count with the size of the finished jobs after them", async (t) => {
+  const agent = await startServer(t, { fsync: "relaxed" });
+  await using client = connect(agent.rpcAddress, NO_RETRY);
+  await client.createTopic("mails", LIMITED);
+  const mails = client.topic("mails");
+  const records = Array.from({ length: 50 }, () => ({ value: "later" }));
+  await client.produceAll([{ topic: "mails", records }]);
+  let postponed = 0;
+  await using worker = mails.consumer("mailer");
+  void worker.run((record) => {
+    if (record.text() !== "later") return;
+    record.postpone(3_600_000);
+    postponed += 1;
+  });
+  await until(() => postponed === records.length);
+  for (let count = 0; count < 20; count++) {
+    await mails.waitForJob("mailer", await mails.produce({ value: "x".repeat(5_000) }));
+  }
+  assert.equal((await client.describeGroup("mailer")).lagRecords, records.length);
+});
+
 test("a Kafka producer retries until a Kafka group has caught up", async (t) => {
   const heard = hearing();
   const agent = await startServer(t, KAFKA, { observer: heard.observer });

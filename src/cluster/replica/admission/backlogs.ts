@@ -128,10 +128,15 @@ export class Backlogs {
       sum.bytes += keptBytes;
       return;
     }
-    // Workers finish records out of order. The unfinished ones below the cursor count with the average size there.
     const unreadBytes = bytesFrom(cursor);
-    const fraction = Math.min(1, pendingRecords / (cursor - offset));
-    sum.bytes += unreadBytes + fraction * (keptBytes - unreadBytes);
+    const spanBytes = keptBytes - unreadBytes;
+    // Workers finish records out of order. In a span this small, or until the group knows the sizes of its unfinished
+    // records, those count with the span's average size.
+    const ownBytes = spanBytes > stepBytes ? progress.pendingRecordBytes?.() : undefined;
+    const recordBytes = ownBytes ?? spanBytes / (cursor - offset);
+    const isWhole = pendingRecords >= cursor - offset;
+    sum.bytes +=
+      unreadBytes + (isWhole ? spanBytes : Math.min(spanBytes, pendingRecords * recordBytes));
   }
 
   #measureSoon(topic: Topic, doubts: readonly Doubt[]): void {

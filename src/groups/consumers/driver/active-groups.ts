@@ -11,6 +11,7 @@ import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { Polls } from "./polls.ts";
 import { RecordCache } from "./record-cache.ts";
+import { UnfinishedSizes } from "./unfinished-sizes.ts";
 import { WaitingResults } from "./waiting-results.ts";
 import { Waits } from "./waits.ts";
 
@@ -39,6 +40,7 @@ export class ActiveGroups {
   readonly waits: Waits = new Waits();
   readonly waitingResults: WaitingResults;
   readonly cache: RecordCache;
+  readonly sizes: UnfinishedSizes;
   readonly counters: Counters;
   readonly deadTopics: DeadTopics;
   /** The offsets that an operator has skipped, by lane. Their dead letters may use the room for commands. */
@@ -57,6 +59,7 @@ export class ActiveGroups {
     this.onChange = onChange;
     this.waitingResults = new WaitingResults(core, deps.topics);
     this.cache = new RecordCache(deps);
+    this.sizes = new UnfinishedSizes(deps, this.cache);
     this.counters = new Counters(deps.clock);
     this.deadTopics = new DeadTopics(core, deps);
   }

@@ -240,3 +240,11 @@ export const waitingObjectBytes = 384;
 export const waitingTargetsMax = 16;
 /** The longest cycle of groups that is detected when low disk space makes each one's outputs wait for the next. */
 export const waitingCycleGroupsMax = 16;
+
+/** The number of unfinished records whose sizes are kept for backlog limits, per source and in total. */
+export const sizedRecordsMax = 20_000;
+export const allSizedRecordsMax = 100_000;
+/** A measurement of those sizes is reused for 1 ms for each this many records, which bounds its CPU time. */
+export const sizedRecordsPerMs = 64;
+/** The pause after a failed read for such a measurement. */
+export const sizeReadPauseMs = 1_000;

@@ -61,7 +61,7 @@ export function progressIn(
   for (const { name, topicId, partitions } of groups.core.reading(topic.name)) {
     if (topicId !== topic.id) continue;
     const source = partitions[partition];
-    const lanes = source && unfinishedIn(source);
+    const lanes = source && unfinishedIn(groups, source);
     all.push({ group: name, ...lanes, offset: source === undefined ? 0 : lowestOf(source) });
   }
   const owner = partition === 0 ? groups.withDeadTopic(topic.name) : undefined;
@@ -78,10 +78,14 @@ export function progressIn(
 }
 
 /** A backlog counts everything after the reported cursor, so that cursor must be beyond the cancelled records. */
-function unfinishedIn(source: Source): Pick<GroupProgress, "cursor" | "pendingRecords"> {
+function unfinishedIn(
+  { sizes }: ActiveGroups,
+  source: Source,
+): Pick<GroupProgress, "cursor" | "pendingRecords" | "pendingRecordBytes"> {
   const cursor = Math.max(source.cursor, source.cancelled?.ranges.at(-1)?.to ?? 0);
   const unread = cursor - source.cursor - cancelledIn(source, source.cursor, cursor);
-  return { cursor, pendingRecords: source.pending + unread };
+  const pendingRecordBytes = (): number | undefined => sizes.averageBytes(source, cursor);
+  return { cursor, pendingRecords: source.pending + unread, pendingRecordBytes };
 }
 
 /** The number of unfinished records, including redriven dead letters. */

@@ -47,10 +47,10 @@ test("without workers, cancelled jobs hold no retention and count in no backlog"
     const before = (await rig.read(CONSUMERS_TOPIC)).length;
     await cancelAll(rig, 0, 1, 3);
     assert.equal((await rig.read(CONSUMERS_TOPIC)).length, before + 1);
-    assert.deepEqual(
-      rig.consumers.table?.progressIn(rig.topics.named(KEY.topic) ?? assert.fail(), 0),
-      [{ group: KEY.group, offset: 2, cursor: 4, pendingRecords: 1 }],
-    );
+    const topic = rig.topics.named(KEY.topic) ?? assert.fail();
+    const [{ offset, cursor, pendingRecords } = assert.fail()] =
+      rig.consumers.table?.progressIn(topic, 0) ?? [];
+    assert.deepEqual([offset, cursor, pendingRecords], [2, 4, 1]);
     await rig.replica.retention.removeBefore({ topic: KEY.topic, partition: 0 }, 2);
     assert.equal(rig.summary.skippedRecords, 0);
     const { leases, waits } = await rig.work({ maxLeases: 10 });
