@@ -1,19 +1,28 @@
 /** The HTTP transport for `Admin`, and `describeTopic`. */
 import { checkTopicName, reading, type TopicInfo } from "#base";
-import { type AdminPorts, JobCalls, type ReadJob } from "#clients/core";
+import { type AdminPorts, JobCalls, type JobPorts, type ReadJob } from "#clients/core";
 import { fromJson, httpRequestOf, METHODS, responseFromJson } from "#api/methods";
 import { work } from "./consumer.ts";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
 import { prioritiesOf } from "./priorities.ts";
 import { readRecord } from "./read-record.ts";
+import { sendChange } from "./schedule.ts";
 
-const jobCalls = new WeakMap<Endpoint, JobCalls>();
+const portsOfClients = new WeakMap<Endpoint, JobPorts>();
 
-/** Returns one `JobCalls` per client, so that waits from all its topic handles can share long polls. */
-export function jobsOf(endpoint: Endpoint): JobCalls {
-  const jobs = jobCalls.get(endpoint) ?? new JobCalls(adminPorts(endpoint), readerOf(endpoint));
-  jobCalls.set(endpoint, jobs);
-  return jobs;
+/** Returns one `JobPorts` per client, so that waits from all its topic handles can share long polls. */
+export function jobPorts(endpoint: Endpoint): JobPorts {
+  const known = portsOfClients.get(endpoint);
+  if (known !== undefined) return known;
+  const admin = adminPorts(endpoint);
+  const ports: JobPorts = {
+    admin,
+    jobs: new JobCalls(admin, readerOf(endpoint)),
+    cancel: ({ topic, create }, id, signal) =>
+      sendChange(endpoint, { topic, create }, { id, cancel: true }, signal),
+  };
+  portsOfClients.set(endpoint, ports);
+  return ports;
 }
 
 function readerOf(endpoint: Endpoint): ReadJob {

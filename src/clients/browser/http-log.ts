@@ -22,28 +22,19 @@ import {
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
+  delegateAdmin,
   isBeyondEnd,
   isScheduled,
-  type Job,
   type JobAnswer,
-  type JobArgument,
   type JobIdOptions,
-  type JobInfo,
-  type JobLookup,
-  type JobReference,
-  type JobsOptions,
   type KnownOffsets,
-  type ListedState,
   neededEnd,
   type OwnEnd,
-  PendingCalls,
-  type PendingRecord,
   planRead,
   type Position,
   type PriorityOptions,
   type ProducedAsJob,
   type ReadPlan,
-  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
@@ -54,15 +45,15 @@ import {
   type StreamOptions,
   type Table,
   type TableOptions,
+  TopicJobs,
   type TopicOptions,
   unusableOption,
-  type WaitForJobOptions,
   type WholeTopicOptions,
   type WholeTopicsDefault,
   type WithJobOption,
   withScheduleFields,
 } from "#clients/core";
-import { adminPorts, describeTopic, jobsOf } from "./administration.ts";
+import { describeTopic, jobPorts } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
 import {
   type AnyBrowserOptions,
@@ -85,7 +76,7 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
-import { produceScheduled, sendChange } from "./schedule.ts";
+import { produceScheduled } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { HttpWholeTopic } from "./whole-topic.ts";
 import { prioritiesOf } from "./priorities.ts";
@@ -208,12 +199,17 @@ export function connect(
   return new HttpLog(DEFAULT_URL, own);
 }
 
+// `HttpLog` already extends `TopicJobs`, so it delegates the methods of `Admin` to an `Admin` instance.
+// oxlint-disable-next-line typescript/no-empty-object-type, @typescript-eslint/no-unsafe-declaration-merging -- the static block defines them
+export interface HttpLog extends Pick<Admin, keyof Admin> {}
+
 /**
  * An HTTP client for one server. Its record methods use the topic `default`, or the partition that
  * `topic()` selects. It also has the Node client's administration methods, such as `createTopic` and
  * `describeGroup`.
  */
-export class HttpLog extends Admin {
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- see the interface
+export class HttpLog extends TopicJobs {
   readonly #endpoint: Endpoint;
   readonly #partition: TopicPartition;
   /** The query parameters that select the topic. Empty for `default`. */
@@ -222,11 +218,15 @@ export class HttpLog extends Admin {
   /** The partition, if the caller selected one. */
   readonly #selected: number | undefined;
 
+  static {
+    delegateAdmin(this.prototype, (log) => new Admin(jobPorts(log.#endpoint).admin));
+  }
+
   /** @private Use `connect`. */
   constructor(url: string | Endpoint, options: BrowserOptions, selection?: Selection) {
     const endpoint = url instanceof Endpoint ? url : new Endpoint(url, options);
-    super(adminPorts(endpoint));
     const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
+    super({ ports: jobPorts(endpoint), topic, partition: partition ?? 0, create });
     this.#endpoint = endpoint;
     this.#partition = { topic, partition: partition ?? 0 };
     // If the caller chose no partition, omit the parameter. The server then uses partition 0, and adds a response
@@ -320,76 +320,6 @@ export class HttpLog extends Admin {
       ...rest,
     }));
     return withScheduleFields(options, appended);
-  }
-
-  /** Cancels the delayed record or schedule with this id. A record that is already in the topic is not affected. */
-  async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
-    const target = { ...this.#partition, create: this.#create };
-    await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
-  }
-
-  /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */
-  pending(id: string, options: SignalOptions = {}): Promise<PendingRecord | undefined> {
-    return this.#pending().get(id, options);
-  }
-
-  /** Changes when a delayed record is due; `delayMs: 0` releases it now. Resolves with whether it was pending. */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
-    return this.#pending().reschedule(id, options);
-  }
-
-  /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
-  tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
-    return this.#pending().tryCancel(id, options);
-  }
-
-  /**
-   * Returns the state of a job in a worker group. `job` is a {@link JobReference}, such as a result of `produce()` or
-   * `{ jobId }`. An argument of that type always gives a {@link JobInfo}. Do not pass the type parameters.
-   */
-  jobState<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: SignalOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  jobState(group: string, job: JobReference, options: SignalOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#endpoint).state(this.#partition, group, job, options);
-  }
-
-  /** Like `jobState`, but waits until the job is `finished`, `dead`, `cancelled` or `unknown`. */
-  waitForJob<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: WaitForJobOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#endpoint).wait(this.#partition, group, job, options);
-  }
-
-  /**
-   * Stops a delayed, waiting or retrying job, and resolves with whether it did. An active job is not cancelled. A
-   * delayed one is cancelled for all groups.
-   *
-   * @throws `UNKNOWN_GROUP` if the group does not exist, unless the job is delayed.
-   */
-  cancelJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
-    return jobsOf(this.#endpoint).change("CancelJob", this.#partition, group, job, options);
-  }
-
-  /** Redrives a dead job, or runs a retrying one now. Resolves with whether it did. */
-  retryJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
-    return jobsOf(this.#endpoint).change("RetryJob", this.#partition, group, job, options);
-  }
-
-  /**
-   * Lists the group's jobs in one state, from all partitions. It reads in pages, so a job whose state changes meanwhile
-   * can be missed or repeated.
-   */
-  jobs<State extends ListedState>(
-    group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State>> {
-    return jobsOf(this.#endpoint).list(this.#partition.topic, group, options);
   }
 
   /**
@@ -645,10 +575,6 @@ export class HttpLog extends Admin {
     const end = { next: Number(offsets.at(-1)) + 1, topicEpoch: Number(topicEpoch) };
     this.#endpoint.acknowledged(this.#partition, end);
     return { offsets: offsets as readonly number[], ...receiptIn(json) };
-  }
-
-  #pending(): PendingCalls {
-    return new PendingCalls(adminPorts(this.#endpoint), this.#partition.topic, this.#create);
   }
 }
 

@@ -18,23 +18,13 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
-  type Job,
   type JobAnswer,
-  type JobArgument,
   type JobIdOptions,
-  type JobInfo,
-  type JobLookup,
-  type JobReference,
-  type JobsOptions,
-  type ListedState,
   openTable,
-  PendingCalls,
-  type PendingRecord,
   planRead,
   type Position,
   type PriorityOptions,
   type ProducedAsJob,
-  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   type SignalOptions,
@@ -45,11 +35,11 @@ import {
   type TableSource,
   type TopicEnds,
   topicEndsOf,
-  type WaitForJobOptions,
+  TopicJobs,
   type WithJobOption,
   withScheduleFields,
 } from "#clients/core";
-import { adminPorts, describeTopic, jobsOf } from "./administration.ts";
+import { describeTopic, jobPorts } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, epochParameter, warn } from "./endpoint.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
@@ -65,7 +55,7 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
-import { produceScheduled, sendChange } from "./schedule.ts";
+import { produceScheduled } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { prioritiesOf } from "./priorities.ts";
 
@@ -107,7 +97,7 @@ export interface TopicStream extends ClosableStream<ReadRecord> {
 const END_EVENT_ID = "end";
 
 /** All partitions of a topic. Records are ordered only within a partition. */
-export class HttpWholeTopic {
+export class HttpWholeTopic extends TopicJobs {
   readonly #endpoint: Endpoint;
   readonly #name: string;
   readonly #query: string;
@@ -116,6 +106,7 @@ export class HttpWholeTopic {
 
   /** @private Use `log.topic(name, { partition: "all" })`. */
   constructor(endpoint: Endpoint, name: string, create: boolean, partitionAt: PartitionAt) {
+    super({ ports: jobPorts(endpoint), topic: name, create });
     this.#partitionAt = partitionAt;
     this.#endpoint = endpoint;
     this.#name = name;
@@ -158,65 +149,6 @@ export class HttpWholeTopic {
     }
     const appended = this.#append([record], options).then(([first]) => first as PartitionAnswer);
     return withScheduleFields(options, appended);
-  }
-
-  /** Cancels the delayed record or schedule with this id. A record that is already in the topic is not affected. */
-  async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
-    const target = { topic: this.#name, create: this.#create };
-    await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
-  }
-
-  /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */
-  pending(id: string, options: SignalOptions = {}): Promise<PendingRecord | undefined> {
-    return this.#pending().get(id, options);
-  }
-
-  /** Changes when a delayed record is due; `delayMs: 0` releases it now. Resolves with whether it was pending. */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
-    return this.#pending().reschedule(id, options);
-  }
-
-  /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
-  tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
-    return this.#pending().tryCancel(id, options);
-  }
-
-  /** The same as {@link HttpLog.jobState}. */
-  jobState<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: SignalOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  jobState(group: string, job: JobReference, options: SignalOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#endpoint).state({ topic: this.#name }, group, job, options);
-  }
-
-  /** The same as {@link HttpLog.waitForJob}. */
-  waitForJob<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: WaitForJobOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#endpoint).wait({ topic: this.#name }, group, job, options);
-  }
-
-  /** The same as {@link HttpLog.cancelJob}. */
-  cancelJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
-    return jobsOf(this.#endpoint).change("CancelJob", { topic: this.#name }, group, job, options);
-  }
-
-  /** The same as {@link HttpLog.retryJob}. */
-  retryJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
-    return jobsOf(this.#endpoint).change("RetryJob", { topic: this.#name }, group, job, options);
-  }
-
-  /** The same as {@link HttpLog.jobs}. */
-  jobs<State extends ListedState>(
-    group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State>> {
-    return jobsOf(this.#endpoint).list(this.#name, group, options);
   }
 
   /** Appends all records or none. The results are in the order of the records. */
@@ -422,9 +354,5 @@ export class HttpWholeTopic {
       const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(response);
       return { partitions: asObjects(partitions), topicEpoch: Number(topicEpoch) };
     });
-  }
-
-  #pending(): PendingCalls {
-    return new PendingCalls(adminPorts(this.#endpoint), this.#name, this.#create);
   }
 }

@@ -7,6 +7,7 @@
  * Invariant: web pages load this folder, so it uses neither Node's modules nor its globals.
  */
 export { Admin, type AdminPorts } from "./admin/admin.ts";
+export { delegateAdmin } from "./admin/delegate.ts";
 export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
 export * from "./change-groups.ts";
@@ -14,7 +15,8 @@ export type * from "./jobs/job-types.ts";
 export type * from "./jobs/lookup-types.ts";
 export * from "./jobs/jobs.ts";
 export { jobIdUnsupported } from "./jobs/references.ts";
-export * from "./pending.ts";
+export { type JobPorts, TopicJobs } from "./jobs/topic-jobs.ts";
+export type * from "./pending.ts";
 export { PriorityTopics } from "./priorities.ts";
 export * from "./read-plan.ts";
 export * from "./reads.ts";

@@ -11,7 +11,7 @@ import {
   type TopicInfo,
   withFields,
 } from "#base";
-import { Admin, type TopicOptions, type WholeTopicOptions } from "#clients/core";
+import { Admin, delegateAdmin, type TopicOptions, type WholeTopicOptions } from "#clients/core";
 import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
@@ -62,14 +62,7 @@ export class Client extends Topic implements AsyncDisposable {
   readonly #admin: Admin;
 
   static {
-    const methods = Object.getOwnPropertyDescriptors(Admin.prototype);
-    for (const [name, method] of Object.entries<PropertyDescriptor>(methods)) {
-      if (name === "constructor") continue;
-      function value(this: Client, ...given: unknown[]): unknown {
-        return Reflect.apply(method.value as () => unknown, this.#admin, given);
-      }
-      Object.defineProperty(this.prototype, name, { ...method, value });
-    }
+    delegateAdmin(this.prototype, (client) => client.#admin);
   }
 
   /** @private Use `connect`. */

@@ -153,6 +153,7 @@ export type {
   ProducedAsJob,
   SelectedPartition,
   SetQuotaOptions,
+  SignalOptions,
   SkipRecordOptions,
   Table,
   TableListener,

@@ -8,7 +8,6 @@ import {
   type ProducerRecord,
   rejectionForCaller,
   type SearchOptions,
-  type TopicPartition,
   withFields,
 } from "#base";
 import {
@@ -16,18 +15,8 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
-  type Job,
   type JobAnswer,
-  type JobArgument,
-  type JobInfo,
-  type JobLookup,
-  type JobReference,
-  type JobsOptions,
-  type ListedState,
-  PendingCalls,
-  type PendingRecord,
   type ProducedAsJob,
-  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
@@ -35,7 +24,7 @@ import {
   streamOf,
   type Table,
   type TableOptions,
-  type WaitForJobOptions,
+  TopicJobs,
   type WithJobOption,
   withScheduleFields,
 } from "#clients/core";
@@ -59,7 +48,7 @@ import type {
 } from "./options.ts";
 import { activeTrace } from "./plain/caller-trace.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
-import { adminPorts, jobsOf } from "./topics/administration.ts";
+import { jobPorts } from "./topics/administration.ts";
 import { type Codec, codecOf, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnings } from "./warnings.ts";
@@ -99,12 +88,14 @@ export const OFFSETS_OPTIONS: OptionNames<OffsetsOptions> = {
 };
 
 /** One partition of a topic, returned by `client.topic(name)`. */
-export class Topic {
+export class Topic extends TopicJobs {
   readonly #calls: Calls;
   readonly #target: RequestedTarget;
 
   /** @private Use `Client.topic`. */
   constructor(calls: Calls, target: RequestedTarget) {
+    const { log, partition = 0, create } = target;
+    super({ ports: jobPorts(calls), topic: log || DEFAULT_TOPIC, partition, create });
     this.#calls = calls;
     this.#target = target;
   }
@@ -219,96 +210,6 @@ export class Topic {
       });
     });
     return withScheduleFields(options, result);
-  }
-
-  /**
-   * Cancels the delayed record or schedule with this id, if any. Afterwards, the record is either already
-   * in the topic or never will be.
-   *
-   * @throws `UNKNOWN_LOG` if the topic does not exist.
-   * @example
-   * ```ts
-   * await client.topic("mails").cancel("remind-ada");
-   * ```
-   */
-  async cancel(id: string, options: CallOptions = {}): Promise<void> {
-    warnings.ofOptions("cancel()", options, CALL_OPTIONS);
-    await this.#calls.priorities.inOrder(this.name, options.signal, () =>
-      this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal),
-    );
-  }
-
-  /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */
-  pending(id: string, options: CallOptions = {}): Promise<PendingRecord | undefined> {
-    return this.#pending().get(id, options);
-  }
-
-  /**
-   * Changes when a delayed record is due. `delayMs: 0` makes it due now. Resolves to true if the record
-   * was still pending.
-   *
-   * @throws `UNKNOWN_LOG` if the topic does not exist.
-   * @example
-   * ```ts
-   * const wasPending = await client.topic("mails").reschedule("remind-ada", { delayMs: 0 });
-   * ```
-   */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
-    return this.#pending().reschedule(id, options);
-  }
-
-  /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
-  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
-    return this.#pending().tryCancel(id, options);
-  }
-
-  /**
-   * Returns the state of a job in a worker group. `job` is a {@link JobReference}, such as a result of `produce()` or
-   * `{ jobId }`. An argument of that type always gives a {@link JobInfo}. Do not pass the type parameters.
-   */
-  jobState<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: CallOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  jobState(group: string, job: JobReference, options: CallOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#calls).state(this.#jobTopic, group, job, options);
-  }
-
-  /** Like `jobState`, but waits until the job is `finished`, `dead`, `cancelled` or `unknown`. */
-  waitForJob<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: WaitForJobOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#calls).wait(this.#jobTopic, group, job, options);
-  }
-
-  /**
-   * Stops a delayed, waiting or retrying job, and resolves with whether it did. An active job is not cancelled. A
-   * delayed one is cancelled for all groups.
-   *
-   * @throws `UNKNOWN_GROUP` if the group does not exist, unless the job is delayed.
-   */
-  cancelJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
-    return jobsOf(this.#calls).change("CancelJob", this.#jobTopic, group, job, options);
-  }
-
-  /** Redrives a dead job, or runs a retrying one now. Resolves with whether it did. */
-  retryJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
-    return jobsOf(this.#calls).change("RetryJob", this.#jobTopic, group, job, options);
-  }
-
-  /**
-   * Lists the group's jobs in one state, from all partitions. It reads in pages, so a job whose state changes meanwhile
-   * can be missed or repeated.
-   */
-  jobs<State extends ListedState>(
-    group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State>> {
-    return jobsOf(this.#calls).list(this.name, group, options);
   }
 
   /** @private For `proglog mirror`: appends RecordBatches to a topic, at exactly `firstOffset` or not at all. */
@@ -456,8 +357,7 @@ export class Topic {
    * @example
    * ```ts
    * import { json } from "proglog";
-   * import { z } from "zod";
-   *
+   *    *
    * const orders = client.topic("orders").typed(json(z.object({ item: z.string() })));
    * await orders.produce({ item: "a book" }, { key: "ada" });
    * ```
@@ -496,16 +396,8 @@ export class Topic {
     for await (const batches of reader.batches(range)) yield [{ progress, batches }];
   }
 
-  get #jobTopic(): TopicPartition {
-    return { topic: this.name, partition: this.#target.partition ?? 0 };
-  }
-
   #reader(): PartitionReader {
     this.#calls.unnamed.read(this.#target);
     return new PartitionReader(this.#calls, this.#target);
-  }
-
-  #pending(): PendingCalls {
-    return new PendingCalls(adminPorts(this.#calls), this.name, this.#target.create);
   }
 }

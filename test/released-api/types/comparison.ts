@@ -5,7 +5,7 @@ import { join } from "node:path";
 import ts from "typescript";
 import { root } from "../../support/root.ts";
 import { type Declarations, readDeclarations, rewriteDeclarations } from "./comparable.ts";
-import { EXCEPTIONS, GROWING, OPEN_UNIONS } from "./exceptions.ts";
+import { EXCEPTIONS, EXTRACTED_FROM, GROWING, OPEN_UNIONS } from "./exceptions.ts";
 import { compile, unpack } from "./project.ts";
 
 interface Manifest {
@@ -51,9 +51,15 @@ export function compareExports(project: string, release: string): Comparison {
     omitted,
     standInOf,
     probeOf: (name) => probeOf("Current", name),
-    isAddition: (owner, member) =>
-      (released.names.has(owner) || GROWING.includes(owner)) &&
-      !released.names.has(`${owner}.${member}`),
+    isAddition: (declarer, member) => {
+      const owner = released.names.has(declarer)
+        ? declarer
+        : (EXTRACTED_FROM[declarer] ?? declarer);
+      return (
+        (released.names.has(owner) || GROWING.includes(owner)) &&
+        !released.names.has(`${owner}.${member}`)
+      );
+    },
   });
 
   const checks = [

@@ -8,6 +8,9 @@ export const GROWING: readonly string[] = [
   "ControlMethods",
 ];
 
+/** For each base class that is newer than a release, a class that declared its members in that release. */
+export const EXTRACTED_FROM: Readonly<Record<string, string>> = { TopicJobs: "Topic" };
+
 /** Lists of names that grow with the product. They are compared in one direction only. */
 export const OPEN_UNIONS: readonly string[] = ["ControlMethodName", "SettingName"];
 

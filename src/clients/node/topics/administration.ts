@@ -17,7 +17,7 @@ import {
   reading,
   type TopicInfo,
 } from "#base";
-import { type AdminPorts, JobCalls, type ReadJob } from "#clients/core";
+import { type AdminPorts, JobCalls, type JobPorts, type ReadJob } from "#clients/core";
 import {
   type ControlMethodName,
   type ControlRequest,
@@ -34,13 +34,23 @@ import { isNotAppended, retrying } from "../retry.ts";
 import { warnings } from "../warnings.ts";
 import { listTopic, listTopics } from "./partition-counts.ts";
 
-const jobCalls = new WeakMap<Calls, JobCalls>();
+const portsOfClients = new WeakMap<Calls, JobPorts>();
 
-/** Returns the one `JobCalls` that all topics of a client use, so that concurrent waits share requests. */
-export function jobsOf(calls: Calls): JobCalls {
-  const jobs = jobCalls.get(calls) ?? new JobCalls(adminPorts(calls), readerOf(calls));
-  jobCalls.set(calls, jobs);
-  return jobs;
+/** Returns the one `JobPorts` that all topics of a client use, so that concurrent waits share requests. */
+export function jobPorts(calls: Calls): JobPorts {
+  const known = portsOfClients.get(calls);
+  if (known !== undefined) return known;
+  const admin = adminPorts(calls);
+  const ports: JobPorts = {
+    admin,
+    jobs: new JobCalls(admin, readerOf(calls)),
+    cancel: ({ topic, create }, id, signal) =>
+      calls.priorities.inOrder(topic, signal, () =>
+        calls.schedules.change({ log: topic, create }, { id, cancel: true }, signal),
+      ),
+  };
+  portsOfClients.set(calls, ports);
+  return ports;
 }
 
 function readerOf(calls: Calls): ReadJob {

@@ -1,7 +1,6 @@
 import type { Offsets, RequestedTarget } from "#api/codecs";
 import {
   ALL_PARTITIONS,
-  type ClosableStream,
   partitionOfKey,
   type ProducerRecord,
   rejected,
@@ -14,27 +13,17 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
-  type Job,
   type JobAnswer,
-  type JobArgument,
   type JobIdOptions,
-  type JobInfo,
-  type JobLookup,
-  type JobReference,
-  type JobsOptions,
-  type ListedState,
-  PendingCalls,
-  type PendingRecord,
   type PriorityOptions,
   type ProducedAsJob,
-  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
   type Table,
   type TableOptions,
+  TopicJobs,
   unshared,
-  type WaitForJobOptions,
   type WithJobOption,
   withScheduleFields,
 } from "#clients/core";
@@ -55,11 +44,11 @@ import type {
 } from "../options.ts";
 import type { TopicAck } from "../produce/pending-batch.ts";
 import { Producer, type ProducerOptions } from "../produce/producer.ts";
-import { CALL_OPTIONS, OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../topic.ts";
+import { OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../topic.ts";
 import { type Codec, codecOf, json, type JsonValue } from "../typed/codec.ts";
 import { TypedTopic } from "../typed/typed-log.ts";
 import { warnings } from "../warnings.ts";
-import { adminPorts, jobsOf } from "./administration.ts";
+import { jobPorts } from "./administration.ts";
 
 const PRODUCE_OPTIONS = { signal: true, priority: true, ...SCHEDULING_OPTIONS } as const;
 
@@ -78,13 +67,14 @@ export interface PartitionOffsets extends Offsets {
  * const { partition, offset } = await clicks.produce({ key: "ada", value: "/cart" });
  * ```
  */
-export class WholeTopic {
+export class WholeTopic extends TopicJobs {
   readonly #calls: Calls;
   readonly #target: RequestedTarget;
   #keylessCount = Math.floor(Math.random() * baseLimits.topicPartitionsMax);
 
   /** @private Use `Client.topic`. */
   constructor(calls: Calls, target: RequestedTarget) {
+    super({ ports: jobPorts(calls), topic: target.log, create: target.create });
     this.#calls = calls;
     this.#target = target;
   }
@@ -143,70 +133,6 @@ export class WholeTopic {
     return withScheduleFields(options, result).catch(throwToCaller);
   }
 
-  /** Cancels the delayed record or schedule with this id. A record that was already appended stays in the topic. */
-  async cancel(id: string, options: CallOptions = {}): Promise<void> {
-    warnings.ofOptions("cancel()", options, CALL_OPTIONS);
-    await this.#calls.priorities.inOrder(this.name, options.signal, () =>
-      this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal),
-    );
-  }
-
-  /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */
-  pending(id: string, options: CallOptions = {}): Promise<PendingRecord | undefined> {
-    return this.#pending().get(id, options);
-  }
-
-  /**
-   * Changes when a delayed record is due. `delayMs: 0` makes it due now. Resolves to true if the record was still
-   * pending.
-   */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
-    return this.#pending().reschedule(id, options);
-  }
-
-  /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
-  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
-    return this.#pending().tryCancel(id, options);
-  }
-
-  /** The same as {@link Topic.jobState}. */
-  jobState<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: CallOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  jobState(group: string, job: JobReference, options: CallOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#calls).state({ topic: this.name }, group, job, options);
-  }
-
-  /** The same as {@link Topic.waitForJob}. */
-  waitForJob<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: WaitForJobOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
-    return jobsOf(this.#calls).wait({ topic: this.name }, group, job, options);
-  }
-
-  /** The same as {@link Topic.cancelJob}. */
-  cancelJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
-    return jobsOf(this.#calls).change("CancelJob", { topic: this.name }, group, job, options);
-  }
-
-  /** The same as {@link Topic.retryJob}. */
-  retryJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
-    return jobsOf(this.#calls).change("RetryJob", { topic: this.name }, group, job, options);
-  }
-
-  /** The same as {@link Topic.jobs}. */
-  jobs<State extends ListedState>(
-    group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State>> {
-    return jobsOf(this.#calls).list(this.name, group, options);
-  }
-
   /**
    * Like {@link Topic.producer}. Each partition has its own batches, and all share one buffer. Records without a key
    * fill a batch for one partition, and then move on to the next partition.
@@ -258,9 +184,5 @@ export class WholeTopic {
   typed<Input, Output>(codec: Codec<Input, Output>): TypedTopic<Input, Output>;
   typed(codec: Codec<never, unknown> = json()): unknown {
     return new TypedTopic(this, codecOf(codec), this.#calls);
-  }
-
-  #pending(): PendingCalls {
-    return new PendingCalls(adminPorts(this.#calls), this.name, this.#target.create);
   }
 }

@@ -14,26 +14,17 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isTemporary,
-  type Job,
   type JobAnswer,
-  type JobArgument,
   type JobIdOptions,
-  type JobLookup,
-  type JobReference,
-  type JobsOptions,
-  type JobStatus,
-  type ListedState,
   outputCodecs,
-  type PendingRecord,
   type PriorityOptions,
   type ProducedAsJob,
-  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   type SelectedPartition,
   type Table,
   type TableOptions,
-  type WaitForJobOptions,
+  TopicJobs,
   type WithJobOption,
 } from "#clients/core";
 import { inBytes } from "../arguments.ts";
@@ -56,12 +47,7 @@ import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
 import { headersOf } from "./registered-codec.ts";
 import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
-import {
-  type TypedJobRecord,
-  typedJobs,
-  type TypedPending,
-  typedPending,
-} from "./typed-pending.ts";
+import { decoded, type TypedJobRecord, type TypedPending } from "./typed-pending.ts";
 import {
   type OnlyValid,
   type RetryPolicies,
@@ -84,23 +70,11 @@ export interface BytesLog {
 type BytesProducer<A extends Ack> = Pick<Producer<A>, "send" | "flush" | "close">;
 
 /** The methods that the untyped `Topic` and `WholeTopic` have in common. */
-interface BytesMethods extends Pick<BytesLog, "produce"> {
+interface BytesMethods extends TopicJobs, Pick<BytesLog, "produce"> {
   readonly name: string;
   read?: BytesLog["read"];
   records(options: Omit<RecordsOptions, "from">): RecordStream | TopicStream;
   producer(options: ProducerOptions): BytesProducer<Ack>;
-  cancel(id: string, options: CallOptions): Promise<void>;
-  pending(id: string, options: CallOptions): Promise<PendingRecord | undefined>;
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean>;
-  tryCancel(id: string, options: CallOptions): Promise<boolean>;
-  jobState(group: string, job: JobReference, options: CallOptions): Promise<JobStatus>;
-  waitForJob(group: string, job: JobReference, options: WaitForJobOptions): Promise<JobStatus>;
-  cancelJob(group: string, job: JobReference, options: CallOptions): Promise<boolean>;
-  retryJob(group: string, job: JobReference, options: CallOptions): Promise<boolean>;
-  jobs<State extends ListedState>(
-    group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State>>;
   consumer(group: string, options?: ConsumerOptions): Consumer;
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
 }
@@ -126,7 +100,10 @@ export interface ValuesOptions extends RecordsOptions, OnlyValid {}
  * that fail validation are returned as invalid, and reading continues. Records from `read` and `records`
  * have no `text()`, `json()`, `keyText()` or `headerText()`.
  */
-export class TypedLog<Input, Output = Input> {
+export class TypedLog<Input, Output = Input> extends TopicJobs<
+  TypedPending<Output>,
+  TypedJobRecord<Output>
+> {
   readonly #log: BytesMethods;
   readonly #codec: Codec<Input, Output>;
   readonly #policies: RetryPolicies;
@@ -138,6 +115,7 @@ export class TypedLog<Input, Output = Input> {
     policies: RetryPolicies = { retry: DEFAULT_RETRY, followRetry: FOLLOW_RETRY },
     partition?: number,
   ) {
+    super(log, (record) => decoded(codec, record));
     this.#log = log;
     this.#codec = codec;
     this.#policies = policies;
@@ -187,68 +165,6 @@ export class TypedLog<Input, Output = Input> {
     const { key, headers, timestampMs, ...rest } = options;
     const record = await recordOf(this.#codec, value, { key, headers, timestampMs });
     return this.#log.produce(inBytes(record), rest);
-  }
-
-  /** Cancels the delayed record or schedule with this id. A record that was already appended stays in the topic. */
-  cancel(id: string, options: CallOptions = {}): Promise<void> {
-    return this.#log.cancel(id, options);
-  }
-
-  /** Like {@link Topic.pending}, with the decoded value. */
-  async pending(id: string, options: CallOptions = {}): Promise<TypedPending<Output> | undefined> {
-    return typedPending(this.#codec, await this.#log.pending(id, options));
-  }
-
-  /** The same as {@link Topic.reschedule}. */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
-    return this.#log.reschedule(id, options);
-  }
-
-  /** The same as {@link Topic.tryCancel}. */
-  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
-    return this.#log.tryCancel(id, options);
-  }
-
-  /** The same as {@link Topic.jobState}. */
-  jobState<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: CallOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  jobState(group: string, job: JobReference, options: CallOptions = {}): Promise<JobStatus> {
-    return this.#log.jobState(group, job, options);
-  }
-
-  /** The same as {@link Topic.waitForJob}. */
-  waitForJob<Given, Declared, In extends string = "call", Out extends string = In>(
-    group: string,
-    job: JobArgument<Given, In>,
-    options?: WaitForJobOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  waitForJob(
-    group: string,
-    job: JobReference,
-    options: WaitForJobOptions = {},
-  ): Promise<JobStatus> {
-    return this.#log.waitForJob(group, job, options);
-  }
-
-  /** The same as {@link Topic.cancelJob}. */
-  cancelJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
-    return this.#log.cancelJob(group, job, options);
-  }
-
-  /** The same as {@link Topic.retryJob}. */
-  retryJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
-    return this.#log.retryJob(group, job, options);
-  }
-
-  /** Like {@link Topic.jobs}, with decoded values. An invalid record is returned, not thrown. */
-  jobs<State extends ListedState>(
-    group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State, TypedJobRecord<Output>>> {
-    return typedJobs(this.#codec, this.#log.jobs(group, options));
   }
 
   /**

@@ -1,18 +1,5 @@
-import {
-  closable,
-  type ClosableStream,
-  ProglogError,
-  readError,
-  type ValueReader,
-  withFields,
-} from "#base";
-import {
-  isTemporary,
-  type Job,
-  type JobRecord,
-  type ListedState,
-  type PendingRecord,
-} from "#clients/core";
+import { ProglogError, readError, type ValueReader, withFields } from "#base";
+import { isTemporary, type JobRecord, type PendingRecord } from "#clients/core";
 import type { Codec } from "./codec.ts";
 
 type Decoded<T> =
@@ -25,28 +12,7 @@ export type TypedPending<T> = Omit<PendingRecord, "value" | keyof ValueReader> &
 /** The record of a listed job in a typed topic. As in reads, an invalid value is returned, not thrown. */
 export type TypedJobRecord<T> = Omit<JobRecord, "value" | keyof ValueReader> & Decoded<T>;
 
-export async function typedPending<T>(
-  codec: Codec<never, T>,
-  record: PendingRecord | undefined,
-): Promise<TypedPending<T> | undefined> {
-  return record && decoded(codec, record);
-}
-
-export function typedJobs<State extends ListedState, T>(
-  codec: Codec<never, T>,
-  jobs: ClosableStream<Job<State>>,
-): ClosableStream<Job<State, TypedJobRecord<T>>> {
-  async function* typed(): AsyncGenerator<Job<State, TypedJobRecord<T>>, void, undefined> {
-    for await (const job of jobs) {
-      yield withFields(job, {
-        record: await decoded<JobRecord, T>(codec, job.record),
-      }) as unknown as Job<State, TypedJobRecord<T>>;
-    }
-  }
-  return closable(typed(), () => void jobs.close());
-}
-
-async function decoded<R extends Pick<JobRecord, "value">, T>(
+export async function decoded<R extends Pick<JobRecord, "value">, T>(
   codec: Codec<never, T>,
   record: R,
 ): Promise<Omit<R, "value"> & Decoded<T>> {
