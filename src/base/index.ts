@@ -73,10 +73,10 @@ export { located, readable, type ValueReader } from "./records/record-methods.ts
 export * from "./http/registry-responses.ts";
 export * from "./servers.ts";
 export { FairQueue } from "./sharing/fair-queue.ts";
-export type { Sender } from "./sharing/sender.ts";
-export { SenderShares } from "./sharing/sender-shares.ts";
+export { nameAt, principalOf, UNNAMED_SENDER, withPrincipal } from "./sharing/sender.ts";
+export type { Sender, Sharer } from "./sharing/sender.ts";
 export { heldEntries } from "./sharing/held-entries.ts";
-export { shareRatio, Shares, usedRatio } from "./sharing/shares.ts";
+export { shareRatio, Shares, usedRatio, withReserves } from "./sharing/shares.ts";
 export * from "./sharing/reached-limits.ts";
 export { Semaphore } from "./sharing/semaphore.ts";
 export { largestUser, UsageBySubject } from "./sharing/usage-by-subject.ts";

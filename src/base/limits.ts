@@ -418,6 +418,11 @@ export const clientShareOfFree = 15;
 /** Like `shareOfFree`, for a client id within its principal's share of appends, and for a connection within its id's. */
 export const siblingShareOfFree = 7;
 /**
+ * Replaces `siblingShareOfFree` where a lone client may use its principal's whole share. The principal's other clients
+ * then have a reserve of 14 % on top of it. See `Shares`.
+ */
+export const reserveShareOfFree = 15;
+/**
  * The usage ratio at which a size-limited server table, such as the producer table, is reported as nearly full. The
  * alert `ProglogTableNearlyFull` uses the same threshold.
  */

@@ -167,7 +167,9 @@ function gunzipInStartOrder(): Disposable {
 function firstOfStream(tails: Tails, log: PartitionReader, subject: string): Promise<void> {
   return new Promise((resolve, fail) => {
     const sink = { write: () => true, end: resolve, fail };
-    tails.of(log).follow(sink, { subject, format: CONSUME_RESPONSES, offset: 0, maxRecords: 1 });
+    tails
+      .of(log)
+      .follow(sink, { sender: subject, format: CONSUME_RESPONSES, offset: 0, maxRecords: 1 });
   });
 }
 
@@ -227,7 +229,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: async () => {
       const elements = times(kafkaElementsPerTurn + 1, Number);
       const order = await new Order().race(80, (subject) =>
-        mapElements({ subject }, elements, Number),
+        mapElements({ sender: { subject } }, elements, Number),
       );
       order.bobFollowsAtMost(1);
     },
@@ -317,7 +319,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       using _ordered = gunzipInStartOrder();
       const block = gzipSync("x");
       const order = await new Order().race(20, (subject) =>
-        inflateInChunks(block, { bytesMax: 1, take: ignore, subject }),
+        inflateInChunks(block, { bytesMax: 1, take: ignore, sender: subject }),
       );
       order.bobFollowsAtMost(3);
     },
@@ -418,7 +420,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const { signal } = new AbortController();
       const read = (subject: string) => [
         firstOfStream(tails, partitionOf(subject), subject),
-        readRecord(tails.of(partitionOf(subject)), 0, () => signal, String, { subject }),
+        readRecord(tails.of(partitionOf(subject)), 0, () => signal, String, { sender: subject }),
       ];
       times(50, () => read("alice"));
       await nextTurn();
@@ -431,7 +433,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const large = new LargeBatches(new ManualClock(), new Meter());
       const order = await new Order().race(20, (subject) => {
         return new Promise<void>((wake) => {
-          large.join({ subject, wake, onDropped: ignore }, log.readerWith({}), 0, 1);
+          large.join({ sender: subject, wake, onDropped: ignore }, log.readerWith({}), 0, 1);
         });
       });
       order.bobFollowsAtMost(2);
@@ -457,7 +459,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const { log } = await compressed(2 * KiB);
       const { tails } = await disk(observer);
       await new Promise<void>((wake) => {
-        tails.large.join({ subject: "alice", wake, onDropped: ignore }, log, 0, 4);
+        tails.large.join({ sender: "alice", wake, onDropped: ignore }, log, 0, 4);
         // Many small accounts, so that the one of the batch is the largest.
         const accounts = times(1_000, (at) => processMeter().open(ignore, `${at}`));
         for (const account of accounts) account.hold(Math.floor(processMeter().bytesMax / 1_000));
@@ -470,7 +472,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: async (observer) => {
       const { log } = await compressed(2 * MiB + 2 * KiB);
       const search = (subject: string) =>
-        firstAtTime(log, 0, { subject, isolation: "committed", endMs: Infinity, observer });
+        firstAtTime(log, 0, { sender: subject, isolation: "committed", endMs: Infinity, observer });
       const account = processMeter().open(ignore, "alice");
       account.hold(processMeter().free - 8 * MiB);
       await assert.rejects(search("alice"), FULL).finally(() => account.close());
@@ -627,7 +629,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const sender = new WorkSender({ call }, observer);
       const leader = { member: LEADER, replaced: new AbortController().signal };
       const order = await new Order().race(200, (subject) =>
-        sender.send(requestOf({}), subject, () => leader),
+        sender.send(requestOf({}), { subject }, () => leader),
       );
       order.bobFollowsAtMost(agentLimits.forwardedWorkCallsMax);
     },

@@ -259,7 +259,7 @@ test("the searches of one subject do not keep another subject waiting", async ()
   await using subject = await filled();
   const ended: string[] = [];
   const search = async (name: string, timestampMs: number): Promise<void> => {
-    const options = { subject: name, isolation: "committed", endMs: Infinity } as const;
+    const options = { sender: name, isolation: "committed", endMs: Infinity } as const;
     await firstAtTime(subject.reader(), timestampMs, options);
     ended.push(name);
   };

@@ -51,7 +51,7 @@ const KEY = Buffer.from("quotas");
 export class QuotaStore implements ClientQuotas {
   readonly #deps: QuotaStoreDeps;
   readonly #clock: Clock;
-  readonly #writeLock = new Semaphore(1);
+  readonly #writeLock = new Semaphore(1, { waitingMax: limits.quotaChangesWaitingMax });
   readonly #closed = new AbortController();
   readonly #subscriptions: readonly (() => void)[];
   #loaded: Loaded = { table: new QuotaTable(), log: undefined, nextOffset: 0 };
@@ -105,7 +105,7 @@ export class QuotaStore implements ClientQuotas {
     validateOnly: boolean,
     signal?: AbortSignal,
   ): Promise<void> {
-    if (!this.#writeLock.mayWait("", limits.quotaChangesWaitingMax)) {
+    if (!this.#writeLock.mayWait("")) {
       const message = "too many quota changes are queued: retry later";
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }

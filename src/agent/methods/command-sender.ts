@@ -1,23 +1,25 @@
 import { limitError, reported, Semaphore } from "#base";
-import type { Clock, ConfigurationMember, Observer, ProglogError } from "#base";
+import type { Clock, ConfigurationMember, Observer, ProglogError, Sharer } from "#base";
 import type { PeerCalls } from "#cluster/transport";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
+const WAITING = { waitingMax: limits.forwardedCommandsWaitingMax };
+
 /**
  * Forwards commands from a follower to the leader, with a limit on how many are in flight. Queued commands are sent
- * round robin across subjects (authenticated clients).
+ * round robin across their senders.
  */
 export class CommandSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #operatorSlots = new Semaphore(limits.forwardedCommandsMax);
+  readonly #operatorSlots = new Semaphore(limits.forwardedCommandsMax, WAITING);
   /**
    * Application calls, such as requests about delayed records, have their own concurrency limit. They can be numerous
    * and slow, so with a shared limit they would starve admin commands.
    */
-  readonly #applicationSlots = new Semaphore(limits.forwardedProgramCallsMax);
+  readonly #applicationSlots = new Semaphore(limits.forwardedProgramCallsMax, WAITING);
 
   constructor(calls: Pick<PeerCalls, "call">, clock: Clock, observer: Observer) {
     this.#calls = calls;
@@ -33,7 +35,7 @@ export class CommandSender {
   send(
     leader: ConfigurationMember,
     payload: Uint8Array,
-    subject: string,
+    sender: Sharer,
     timeoutMs: number,
     applicationCall?: "small" | "large",
   ): Promise<Uint8Array> {
@@ -42,9 +44,9 @@ export class CommandSender {
       let isRejected = false;
       const rejectAsBusy = (): void => {
         isRejected = true;
-        reject(reported(this.#observer, busy(), subject));
+        reject(reported(this.#observer, busy(), sender));
       };
-      if (!slots.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
+      if (!slots.mayWait(sender)) {
         rejectAsBusy();
         return;
       }
@@ -54,7 +56,7 @@ export class CommandSender {
         if (!isRejected) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
       };
       slots
-        .run(exchange, subject, applicationCall === "large" ? limits.largeResponseSlots : 1)
+        .run(exchange, sender, applicationCall === "large" ? limits.largeResponseSlots : 1)
         .catch(reject);
     });
   }

@@ -1,4 +1,6 @@
 /** The admin methods for worker groups, Kafka groups and delayed records. */
+import { UNNAMED_SENDER, withPrincipal } from "#base";
+import type { Sender } from "#base";
 import type { GroupAdmin } from "#groups/admin";
 import type { Consumers } from "#groups/consumers/driver";
 import type { CallAccess, WorkCaller } from "#server/service";
@@ -42,6 +44,10 @@ export function groupMethods(
   };
 }
 
-function callerOf(access: CallAccess | undefined, signal?: AbortSignal): WorkCaller {
-  return { subject: access?.caller.subject ?? "", signal };
+function callerOf(
+  access: CallAccess | undefined,
+  signal?: AbortSignal,
+  sender: Sender = UNNAMED_SENDER,
+): WorkCaller {
+  return { ...withPrincipal(sender, access?.caller.subject ?? ""), signal };
 }

@@ -1,5 +1,6 @@
 /** The methods that report and change the state of jobs in a worker group. */
-import { deadTopicOf, ProglogError } from "#base";
+import { deadTopicOf, ProglogError, UNNAMED_SENDER, withPrincipal } from "#base";
+import type { Sender } from "#base";
 import type { Consumers, JobChanger } from "#groups/consumers/driver";
 import { OPERATIONS } from "#server/service";
 import type { CallAccess, ConsumerKey } from "#server/service";
@@ -11,12 +12,13 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
     request: { readonly group: string; readonly log?: string | undefined },
     access: CallAccess | undefined,
     signal?: AbortSignal,
+    sender: Sender = UNNAMED_SENDER,
   ) => {
     const key = { group: request.group, topic: partitionOf(request).topic };
     const jobs = await consumers.jobs(signal);
     const noted = <Response extends object>(response: Response): Response =>
       jobs.groupOf(key) === undefined ? { groupMissing: true, ...response } : response;
-    return { jobs, key, noted, caller: { signal, ...callerOf(key, access, hasGate) } };
+    return { jobs, key, noted, caller: { signal, ...callerOf(key, access, sender, hasGate) } };
   };
   return {
     GetJobState: async (request, ...call) => {
@@ -36,8 +38,8 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
       const { jobs, key, caller } = await open(request, ...call);
       return { changed: await jobs.retry(key, request, caller) };
     },
-    ListJobs: async (request, access, signal) => {
-      const { jobs, key, caller, noted } = await open(request, access, signal);
+    ListJobs: async (request, access, signal, sender) => {
+      const { jobs, key, caller, noted } = await open(request, access, signal, sender);
       if (hasGate && access === undefined) throw unidentified();
       access?.check(key.topic);
       if (request.state === "dead") access?.check(deadTopicOf({ name: key.group, ...key }));
@@ -49,11 +51,12 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
 function callerOf(
   { group: name, topic }: ConsumerKey,
   access: CallAccess | undefined,
+  sender: Sender,
   hasGate: boolean,
 ): JobChanger {
   const { consume, produce, changeGroup } = OPERATIONS;
   return {
-    subject: access?.caller.subject ?? "",
+    ...withPrincipal(sender, access?.caller.subject ?? ""),
     mayReadLetters: () =>
       access?.withPermission(consume).allows(deadTopicOf({ name, topic })) ?? !hasGate,
     rejection: (need) => {

@@ -66,7 +66,7 @@ test("an error about an unknown command names the leader that has an earlier ver
 });
 
 test("the leader knows which topics the client of a forwarded erasure may administer", async () => {
-  let answer: (payload: Uint8Array) => Promise<Uint8Array> = () => assert.fail();
+  let answer: (payload: Uint8Array, from: object) => Promise<Uint8Array> = () => assert.fail();
   const seen: boolean[][] = [];
   const erase = (_topic: unknown, _what: unknown, administers: (topic: string) => boolean) => {
     seen.push(["shop", "salaries"].map(administers));
@@ -94,7 +94,7 @@ test("the leader knows which topics the client of a forwarded erasure may admini
     replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: {
       handle: () => undefined,
-      call: (_to: unknown, _name: string, payload: Uint8Array) => answer(payload),
+      call: (_to: unknown, _name: string, payload: Uint8Array) => answer(payload, { replicaId: 1 }),
     },
     clock: new FakeClock(),
   } as unknown as LeaderMethodsDeps);

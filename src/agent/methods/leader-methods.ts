@@ -10,8 +10,10 @@ import {
   Shares,
   reported,
   shutdownError,
+  UNNAMED_SENDER,
+  withPrincipal,
 } from "#base";
-import type { Clock, ConfigurationMember, Observer } from "#base";
+import type { Clock, ConfigurationMember, Observer, Sender } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
@@ -19,7 +21,7 @@ import { permissionOfMethod } from "#server/service";
 import type { CallAccess, ClusterControl, Gate, Handlers } from "#server/service";
 import { erasureTimeoutMs } from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { peerLongPollsMax } from "../../cluster/transport/limits.ts";
+import { forwardedLongPollsMax } from "../../cluster/transport/limits.ts";
 import type { AppendDrain } from "../cluster/append-drain.ts";
 import type { LeadershipTransfers } from "../cluster/leadership-transfer.ts";
 import type { ReadGrants } from "../cluster/read-grants.ts";
@@ -29,6 +31,7 @@ import { CommandSender } from "./command-sender.ts";
 import { changesUnnamedTopics, needsDenyLines } from "./denied-topics.ts";
 import { decodeForwardedCall, DEPART, encodeForwardedCall } from "./forwarded-call.ts";
 import type { ForwardedCall } from "./forwarded-call.ts";
+import { decodeSender, encodeSender } from "./forwarded-sender.ts";
 import { partitionOf, topicOf } from "./request-fields.ts";
 import type { CommonFields } from "./request-fields.ts";
 
@@ -83,14 +86,18 @@ export class LeaderMethods implements ClusterControl {
   readonly #deps: LeaderMethodsDeps;
   readonly #sender: CommandSender;
   readonly #handlers: SomeHandlers = {};
-  readonly #polls = new Shares(peerLongPollsMax);
+  readonly #polls = new Shares(forwardedLongPollsMax);
   readonly #stopping = new AbortController();
 
   constructor(deps: LeaderMethodsDeps) {
     this.#deps = deps;
     this.#sender = new CommandSender(deps.calls, deps.clock, deps.observer);
-    deps.calls.handle("control", (payload) => this.#respond(decodeForwardedCall(payload)));
-    deps.calls.handle("longPoll", (payload) => this.#respond(decodeForwardedCall(payload)));
+    deps.calls.handle("control", (payload, { replicaId }) =>
+      this.#respond(decodeForwardedCall(payload), replicaId),
+    );
+    deps.calls.handle("longPoll", (payload, { replicaId }) =>
+      this.#respond(decodeForwardedCall(payload), replicaId),
+    );
   }
 
   /** Fails all waiting long polls and rejects new ones, so that they do not delay a graceful shutdown. */
@@ -134,13 +141,14 @@ export class LeaderMethods implements ClusterControl {
     request: ControlRequest<Name>,
     access?: CallAccess,
     signal?: AbortSignal,
+    sender?: Sender,
   ): Promise<ControlResponse<Name>> {
-    if (METHODS[name].longPoll !== true) return this.#ask(name, request, access, signal);
+    if (METHODS[name].longPoll !== true) return this.#ask(name, request, access, signal, sender);
     return new Promise((resolve, reject) => {
       const release = onAbort(this.#stopping.signal, () =>
         reject(shutdownError({ notAppended: true })),
       );
-      this.#ask(name, request, access, signal).finally(release).then(resolve, reject);
+      this.#ask(name, request, access, signal, sender).finally(release).then(resolve, reject);
     });
   }
 
@@ -149,17 +157,18 @@ export class LeaderMethods implements ClusterControl {
     request: ControlRequest<Name>,
     access?: CallAccess,
     signal?: AbortSignal,
+    sender?: Sender,
   ): Promise<ControlResponse<Name>> {
-    if (METHODS[name].runsLocally) return this.handlerOf(name)(request, access, signal);
+    if (METHODS[name].runsLocally) return this.handlerOf(name)(request, access, signal, sender);
     const { replica } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { leader } = replica;
       const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
       try {
         if (replica.decides || leader === undefined) {
-          return await this.#decide(name, request, access, signal);
+          return await this.#decide(name, request, access, signal, sender);
         }
-        const response = this.#forward(leader, name, request, access);
+        const response = this.#forward(leader, name, request, access, sender);
         if (!this.#isOwnRemoval(name, request)) return await response;
         return await this.#deps.ownRemoval.asked(response, {});
       } catch (error) {
@@ -194,6 +203,7 @@ export class LeaderMethods implements ClusterControl {
     name: Name,
     request: ControlRequest<Name>,
     access: CallAccess | undefined,
+    client: Sender = UNNAMED_SENDER,
   ): Promise<ControlResponse<Name>> {
     // Throws for any partition of `default` other than 0, because a 0.2.0 leader would silently use partition 0.
     partitionOf(request);
@@ -222,16 +232,16 @@ export class LeaderMethods implements ClusterControl {
       applicationCall !== undefined ||
       (scope === "groups" && access?.isGroupOperator === false);
     const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
+    const sender = withPrincipal(client, access?.caller.subject ?? creator);
     const sendAs = (caller: ForwardedCall["caller"]): Promise<Uint8Array> => {
       const payload = encodeForwardedCall({
         name,
-        request: encodeRequest({ ...request, log }),
+        request: Buffer.concat([encodeSender(sender), encodeRequest({ ...request, log })]),
         caller,
         isRestricted,
       });
-      const subject = access?.caller.subject ?? creator;
-      if (longPoll) return this.#poll(leader, payload, subject, waitMs);
-      return this.#sender.send(leader, payload, subject, timeoutMs, applicationCall);
+      if (longPoll) return this.#poll(leader, payload, sender, waitMs);
+      return this.#sender.send(leader, payload, sender, timeoutMs, applicationCall);
     };
     // An operator's identity lets the leader include record keys in a `DescribeGroup` response, and ignore the deny
     // lines of other clients. The leader may reject the identity if its ACL differs or it runs release 0.2.0. In that
@@ -264,29 +274,29 @@ export class LeaderMethods implements ClusterControl {
   async #poll(
     leader: ConfigurationMember,
     payload: Uint8Array,
-    subject: string,
+    sender: Sender,
     waitMs: number,
   ): Promise<Uint8Array> {
     const { calls, observer } = this.#deps;
-    if (!this.#polls.admits(subject, 1)) {
+    if (!this.#polls.admits(sender, 1)) {
       throw reported(
         observer,
         limitError("job_waits", "this client has too many requests waiting for jobs"),
-        subject,
+        sender,
       );
     }
-    this.#polls.add(subject, 1);
+    this.#polls.add(sender, 1);
     try {
       return await calls.call(leader, "longPoll", payload, {
         timeoutMs: waitMs + baseLimits.controlTimeoutMs,
       });
     } finally {
-      this.#polls.add(subject, -1);
+      this.#polls.add(sender, -1);
     }
   }
 
-  async #respond({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
-    if (name !== DEPART) return this.#respondToCommand(name, request, caller);
+  async #respond({ name, request, caller }: ForwardedCall, from: number): Promise<Uint8Array> {
+    if (name !== DEPART) return this.#respondToCommand(name, request, caller, from);
     await this.#deps.appendDrain.begin();
     return new Uint8Array();
   }
@@ -296,6 +306,7 @@ export class LeaderMethods implements ClusterControl {
     name: Name,
     request: Buffer,
     caller: ForwardedCall["caller"],
+    from: number,
   ): Promise<Uint8Array> {
     const { replica, gate } = this.#deps;
     if (!replica.decides) throw replica.appends.notLeader();
@@ -306,7 +317,8 @@ export class LeaderMethods implements ClusterControl {
     const client = caller === undefined ? unnamed : gate?.callerAt(caller.subject, caller.peer);
     const access = client && gate?.accessOf(client, permissionOfMethod(path), path);
     const asked = name === "CreateTopic" ? { ...decoded, creator: caller?.subject } : decoded;
-    return encodeResponse(await this.#decide(name, asked, access));
+    const sender = decodeSender(access?.caller.subject ?? "", request, from);
+    return encodeResponse(await this.#decide(name, asked, access, undefined, sender));
   }
 
   async #decide<Name extends LeaderMethodName>(
@@ -314,16 +326,17 @@ export class LeaderMethods implements ClusterControl {
     request: ControlRequest<Name>,
     access?: CallAccess,
     signal?: AbortSignal,
+    sender?: Sender,
   ): Promise<ControlResponse<Name>> {
     const { replica, transfers, readGrants, observer } = this.#deps;
     // The result is unused. The call throws if the request names a nonexistent partition of the `default` topic, so
     // such a command fails immediately and is not logged.
     partitionOf(request);
     const handler = this.handlerOf(name);
-    if (name === "GetStatus") return handler(request, access, signal);
+    if (name === "GetStatus") return handler(request, access, signal, sender);
     // A new leader can execute commands only after it has committed an entry, so wait for that.
     await this.#leadingOr(() => !replica.decides);
-    if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal);
+    if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal, sender);
     const response = await transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
       if (METHODS[name].changes && METHODS[name].applicationCall === undefined) {
@@ -333,7 +346,7 @@ export class LeaderMethods implements ClusterControl {
           ...loggable(request),
         });
       }
-      return handler(request, access, signal);
+      return handler(request, access, signal, sender);
     }, signal);
     if (REMOVES_RECORDS.has(name)) await readGrants.settle();
     return response;

@@ -5,8 +5,8 @@
  * When the topic gets new records, the follower resends one poll per consumer group to the leader. It also resends one
  * periodically, because a follower cannot see when a record's retry is due or a lease expires.
  */
-import { limitError, onAbort, Shares, reported } from "#base";
-import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
+import { limitError, onAbort, principalOf, Shares, reported } from "#base";
+import type { Clock, Observer, Sharer, WorkRequest, WorkResponse } from "#base";
 import type { Topics } from "#server/service";
 import * as limits from "../limits.ts";
 
@@ -173,23 +173,23 @@ export class HeldPolls {
    * Registers a poll. Call this before sending the poll to the leader, so that records committed in the meantime
    * trigger a resend. Throws `RESOURCE_EXHAUSTED` if too many polls are registered.
    */
-  enter(request: WorkRequest, subject: string): HeldPoll {
-    if (!this.#shares.admits(subject, 1)) {
+  enter(request: WorkRequest, sender: Sharer): HeldPoll {
+    if (!this.#shares.admits(sender, 1)) {
       const message = `this client has too many workers waiting for records; the server allows ${limits.heldPollsMax} across all clients: use fewer workers with a higher concurrency`;
       const full = limitError("consumer_polls", message, { notAppended: true });
-      throw reported(this.#observer, full, subject);
+      throw reported(this.#observer, full, sender);
     }
     const topic = this.#byTopic.get(request.topic) ?? new PollTopic();
     this.#byTopic.set(request.topic, topic);
     topic.follow(this.#topics, request.topic);
     const group = topic.groups.get(request.group) ?? new PollGroup(this.#clock);
     topic.groups.set(request.group, group);
-    const key = keyOf(request, subject);
+    const key = keyOf(request, principalOf(sender));
     const poll = new HeldPoll(group, () => {
-      this.#shares.add(subject, -1);
+      this.#shares.add(sender, -1);
       if (this.#byRequest.get(key) === poll) this.#byRequest.delete(key);
     });
-    this.#shares.add(subject, 1);
+    this.#shares.add(sender, 1);
     if (request.requestId !== "") this.#byRequest.set(key, poll);
     this.#cancelTick ??= this.#clock.after(limits.pollRepeatMs, () => this.#tick());
     return poll;

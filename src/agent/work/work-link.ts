@@ -9,6 +9,8 @@
  *   large response 1 · ticket u32 · length u32. The ticket identifies the response in `workPiece`.
  * - `workPiece`: ticket u32 · position u32. The reply is the chunk of the response that starts at that position.
  * - `schedule`: the subject, then a ScheduleRequest. The reply is a ScheduleResponse.
+ *
+ * Both requests begin with the client's other names (see `forwarded-sender.ts`).
  */
 import {
   decodeScheduleRequest,
@@ -30,14 +32,16 @@ import type {
   Observer,
   ScheduleRequest,
   ScheduleResult,
+  Sender,
   WorkRequest,
   WorkResponse,
 } from "#base";
-import { isPoll, workBudget } from "#server/service";
+import { isPoll, workBudget, workCallerOf } from "#server/service";
 import type { WorkControl } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { decodeSender, encodeSender } from "../methods/forwarded-sender.ts";
 
 const WHOLE = 0;
 const CHUNKED = 1;
@@ -61,7 +65,9 @@ export interface WorkLeader {
 export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #observer: Observer;
-  readonly #requests = new Semaphore(limits.forwardedWorkCallsMax);
+  readonly #requests = new Semaphore(limits.forwardedWorkCallsMax, {
+    waitingMax: limits.forwardedWorkWaitingMax,
+  });
   readonly #chunkSlots = new Semaphore(limits.forwardedWorkChunksMax);
 
   constructor(calls: Pick<PeerCalls, "call">, observer: Observer) {
@@ -78,26 +84,26 @@ export class WorkSender {
    */
   async send(
     request: WorkRequest,
-    subject: string,
+    sender: Sender,
     leaderNow: () => WorkLeader,
   ): Promise<WorkResponse> {
-    return this.#inSlot(encodeWorkRequest(request), subject, async (payload) => {
+    return this.#inSlot(encodeWorkRequest(request), sender, async (payload) => {
       const leader = leaderNow();
       const reply = await this.#call(leader, "work", payload);
       if (reply[0] === WHOLE) return decodeWorkResponse(reply.subarray(1));
-      return decodeWorkResponse(await this.#fetch(leader, reply, subject));
+      return decodeWorkResponse(await this.#fetch(leader, reply, sender));
     });
   }
 
   async schedule(
     request: ScheduleRequest,
-    subject: string,
+    sender: Sender,
     leaderNow: () => WorkLeader,
   ): Promise<ScheduleResult[]> {
     const message = encodeScheduleRequest(request, request.changes.map(encodeChange));
     // Keep waiting even if the leader is replaced: only its response tells the outcome, and the call cannot be retried.
     const options = { timeoutMs: baseLimits.forwardTimeoutMs };
-    return this.#inSlot(message, subject, async (payload) => {
+    return this.#inSlot(message, sender, async (payload) => {
       const reply = await this.#calls
         .call(leaderNow().member, "schedule", payload, options)
         .catch((caught: unknown) => {
@@ -109,25 +115,25 @@ export class WorkSender {
 
   #inSlot<T>(
     message: Buffer,
-    subject: string,
+    sender: Sender,
     exchange: (payload: Buffer) => Promise<T>,
   ): Promise<T> {
-    if (!this.#requests.mayWait(subject, limits.forwardedWorkWaitingMax)) {
-      throw reported(this.#observer, busy(), subject);
+    if (!this.#requests.mayWait(sender)) {
+      throw reported(this.#observer, busy(), sender);
     }
-    const name = Buffer.from(subject);
+    const name = Buffer.from(sender.subject);
     const head = Buffer.alloc(2);
     head.writeUInt16LE(name.length);
-    const payload = Buffer.concat([head, name, message]);
+    const payload = Buffer.concat([head, name, encodeSender(sender), message]);
     const units = Math.ceil(payload.length / limits.forwardedWorkCallBytes);
     return this.#requests.run(
       () => exchange(payload),
-      subject,
+      sender,
       Math.min(units, limits.forwardedWorkCallsMax),
     );
   }
 
-  #fetch(leader: WorkLeader, reply: Buffer, subject: string): Promise<Buffer> {
+  #fetch(leader: WorkLeader, reply: Buffer, sender: Sender): Promise<Buffer> {
     return this.#chunkSlots.run(async () => {
       const ticket = reply.readUInt32LE(1);
       const length = reply.readUInt32LE(5);
@@ -144,7 +150,7 @@ export class WorkSender {
         chunks.push(chunk);
       }
       return Buffer.concat(chunks);
-    }, subject);
+    }, sender);
   }
 
   async #call(leader: WorkLeader, method: "work" | "workPiece", payload: Buffer): Promise<Buffer> {
@@ -182,11 +188,9 @@ export class WorkReceiver {
     this.#local = local;
     this.#clock = clock;
     calls.handle("work", (payload, { replicaId }) => this.#respond(asBuffer(payload), replicaId));
-    calls.handle("schedule", async (payload) => {
-      const { subject, message } = partsOf(asBuffer(payload));
-      return encodeScheduleResponse(
-        await local.schedule(decodeScheduleRequest(message), { subject }),
-      );
+    calls.handle("schedule", async (payload, { replicaId }) => {
+      const { sender, message } = partsOf(asBuffer(payload), replicaId);
+      return encodeScheduleResponse(await local.schedule(decodeScheduleRequest(message), sender));
     });
     calls.handle("workPiece", (payload, { replicaId }) =>
       this.#chunk(asBuffer(payload), replicaId),
@@ -200,9 +204,9 @@ export class WorkReceiver {
   }
 
   async #respond(payload: Buffer, from: number): Promise<Uint8Array> {
-    const { subject, message } = partsOf(payload);
+    const { sender, message } = partsOf(payload, from);
     const request = decodeWorkRequest(message, workBudget());
-    const caller = { subject, heldMs: isPoll(request) ? request.waitMs : undefined };
+    const caller = workCallerOf(sender, undefined, isPoll(request) ? request.waitMs : undefined);
     const response = await this.#local.work(Object.assign(request, { waitMs: 0 }), caller);
     const bytes = encodeWorkResponse(response);
     if (bytes.length <= limits.forwardedWorkCallBytes) {
@@ -259,9 +263,10 @@ export class WorkReceiver {
   }
 }
 
-function partsOf(payload: Buffer): { subject: string; message: Buffer } {
+function partsOf(payload: Buffer, from: number): { sender: Sender; message: Buffer } {
   const end = 2 + payload.readUInt16LE(0);
-  return { subject: payload.toString("utf8", 2, end), message: payload.subarray(end) };
+  const message = payload.subarray(end);
+  return { sender: decodeSender(payload.toString("utf8", 2, end), message, from), message };
 }
 
 function asBuffer(bytes: Uint8Array): Buffer {

@@ -71,12 +71,12 @@ export class WorkRouter implements WorkControl {
 
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     const { replica, appendDrain, clock } = this.#deps;
-    const { subject, signal } = caller;
+    const { signal } = caller;
     // A follower must validate the request before forwarding it. The leader overwrites a forwarded request's `waitMs`
     // with 0, so its own validation would miss an invalid `waitMs`.
     if (!replica.decides) checkWorkRequest(request);
     const endMs = clock.monotonic() + (isPoll(request) ? request.waitMs : 0);
-    this.#polls.endRepeated(request, subject);
+    this.#polls.endRepeated(request, caller.subject);
     let asked = request;
     let poll: HeldPoll | undefined;
     let mayBeMore = true;
@@ -88,7 +88,7 @@ export class WorkRouter implements WorkControl {
           poll?.leave(false);
           poll = undefined;
         } else if (isPoll(request)) {
-          poll ??= this.#polls.enter(request, subject);
+          poll ??= this.#polls.enter(request, caller);
         }
         const rejection = decides ? undefined : appendDrain.enter();
         if (rejection !== undefined) throw rejection;
@@ -97,7 +97,7 @@ export class WorkRouter implements WorkControl {
           const response = await this.#forward(
             CONSUMERS_LEVEL,
             signal,
-            this.#sender.send.bind(this.#sender, asked, subject),
+            this.#sender.send.bind(this.#sender, asked, caller),
           ).finally(() => appendDrain.leave());
           if (poll === undefined || response.leases.length > 0) return response;
           failsAtMs = undefined;
@@ -127,7 +127,7 @@ export class WorkRouter implements WorkControl {
 
   async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
     const { replica, appendDrain, clock } = this.#deps;
-    const { subject, signal } = caller;
+    const { signal } = caller;
     let failsAtMs: number | undefined;
     for (;;) {
       const rejection = appendDrain.enter();
@@ -135,7 +135,7 @@ export class WorkRouter implements WorkControl {
       try {
         if (replica.decides) return await this.#local(DELAYS_LEVEL).schedule(request, caller);
         return await this.#forward(DELAYS_LEVEL, signal, (leaderNow) =>
-          this.#sender.schedule(request, subject, leaderNow),
+          this.#sender.schedule(request, caller, leaderNow),
         );
       } catch (caught) {
         const { code, notAppended } = ProglogError.from(caught);

@@ -5,6 +5,7 @@ import {
   largeRecordBytesMax,
   recordHeadersMax,
 } from "../limits.ts";
+import type { Sharer } from "../sharing/sender.ts";
 
 /**
  * Kafka's RecordBatch, magic 2: the content of a log entry, which is sent and served unchanged.
@@ -90,7 +91,7 @@ export interface InflateInChunksOptions {
   /** Called with each chunk in order, in separate event loop turns. Throwing stops the decompression. */
   readonly take: (chunk: Uint8Array) => void;
   /** The client that needs the result. If decompression requests queue up, clients are served round robin. */
-  readonly subject?: string | undefined;
+  readonly sender?: Sharer | undefined;
 }
 
 /**

@@ -5,6 +5,7 @@
  */
 import { ProglogError } from "../errors.ts";
 import { fetchesPerReadMax } from "../limits.ts";
+import type { Sharer } from "../sharing/sender.ts";
 
 /** A range of offsets, `[from, to)`. `newestMs` is an upper bound on the timestamps of its records. */
 export interface ColdSpan {
@@ -23,7 +24,7 @@ export class ColdRead extends ProglogError {
    * store fails or is too slow. If the store has lost the records, the retried read throws `DATA_LOSS`. Aborting
    * `signal` stops the waiting but not the download. Read-ahead stops at the offset `limit`.
    */
-  readonly fetch: (subject: string, signal?: AbortSignal, limit?: number) => Promise<void>;
+  readonly fetch: (sender: Sharer, signal?: AbortSignal, limit?: number) => Promise<void>;
   /**
    * The partition's offset and timestamp ranges in the cold segment, in offset order. The segment is not downloaded.
    */
@@ -69,11 +70,11 @@ export function needsFetch(error: unknown, fetches: number): error is ColdRead {
 
 /**
  * Runs `attempt`. Whenever it throws `ColdRead`, downloads the missing data from the archive and retries. The downloads
- * wait in the queue of the client `subject`.
+ * wait in the queue of the client `sender`.
  */
 export async function withFetches<T>(
   attempt: () => Promise<T>,
-  subject = "",
+  sender: Sharer = "",
   signal?: AbortSignal,
 ): Promise<T> {
   for (let fetches = 0; ; fetches++) {
@@ -81,7 +82,7 @@ export async function withFetches<T>(
       return await attempt();
     } catch (error) {
       if (!needsFetch(error, fetches)) throw error;
-      await error.fetch(subject, signal);
+      await error.fetch(sender, signal);
     }
   }
 }

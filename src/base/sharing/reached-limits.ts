@@ -3,6 +3,8 @@ import { ProglogError } from "../errors.ts";
 import type { ProglogErrorOptions } from "../errors.ts";
 import { labelsBy } from "../observer.ts";
 import type { Fields, Observer } from "../observer.ts";
+import { principalOf } from "./sender.ts";
+import type { Sharer } from "./sender.ts";
 
 const DELETE_GROUPS = "Delete unused consumer groups with proglog group delete.";
 const REPAIR = "Fix the failing handlers: proglog group list shows their stuck keys.";
@@ -85,17 +87,17 @@ export function expectLimits(observer: Observer): void {
 }
 
 /**
- * Counts and logs that `subject` has hit a limit. `dropped` names what was evicted; omit it if a request was rejected.
+ * Counts and logs that a client has hit a limit. `dropped` names what was evicted; omit it if a request was rejected.
  * Call this for every occurrence: the server's observer rate-limits the log event, and keeps it for the status report.
  */
 export function reportLimit(
   observer: Observer,
   limit: SharedLimit,
-  subject: string | undefined,
+  sharer: Sharer | undefined,
   dropped?: string,
 ): void {
   observer.count("limit_reached_total", 1, BY_LIMIT(limit));
-  const fields: Fields = { limit, subject: subject || "anonymous", dropped };
+  const fields: Fields = { limit, subject: principalOf(sharer ?? "") || "anonymous", dropped };
   observer.log("warn", LIMIT_REACHED, fields);
 }
 
@@ -124,10 +126,10 @@ export function limitError(
 export function reported<Caught>(
   observer: Observer,
   error: Caught,
-  subject: string | undefined,
+  sharer: Sharer | undefined,
 ): Caught {
   if (!(error instanceof ProglogError)) return error;
   const limit = error.details["sublimit"] ?? error.details["limit"];
-  if (limit !== undefined) reportLimit(observer, limit as SharedLimit, subject);
+  if (limit !== undefined) reportLimit(observer, limit as SharedLimit, sharer);
   return error;
 }

@@ -40,13 +40,10 @@ test("work without competition is not held against a subject", () => {
   assert.equal(drain(queue), "a2 b1 a3 b2");
 });
 
-test("a subject leaves room for the next one, in `Shares` and in a queue", () => {
+test("a subject leaves room for the next one", () => {
   const shares = new Shares(1_000);
-  const queue = new RoundRobinQueue<number>();
   const filled = ["ann", "bob", ""].map((subject) => {
     while (shares.admits(subject, 1)) shares.add(subject, 1);
-    while (queue.hasCapacityFor(subject, 1_000)) queue.push(subject, 0);
-    assert.equal(queue.lengthOf(subject), shares.of(subject));
     return shares.of(subject);
   });
   assert.deepEqual(filled, [750, 187, 63]);

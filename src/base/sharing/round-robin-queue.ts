@@ -1,9 +1,14 @@
 import { Deque } from "../deque.ts";
-import { usedRatio } from "./shares.ts";
+import { isSameClient, nameAt } from "./sender.ts";
+import type { Sharer } from "./sender.ts";
 
 interface Line<T> {
-  subject: string;
-  readonly items: Deque<T>;
+  name: string;
+  /** The sender of all `items`. */
+  sharer: Sharer;
+  items: Deque<T>;
+  /** Holds the items instead of `items`, once they have several senders. */
+  branch: RoundRobinQueue<T> | undefined;
   /**
    * How much of its per-round budget of 1 the subject has spent. Serving an item adds the item's cost. When the budget
    * is exhausted, 1 is subtracted and the next subject is served, so any excess carries over.
@@ -17,6 +22,9 @@ interface Line<T> {
  *
  * Each item has a cost, and each subject has a budget of 1 per round. A subject is served until it has spent its
  * budget. Any excess carries over, so a subject skips one round for each whole unit of excess (surplus round robin).
+ *
+ * The client ids of a subject share its turns by the same rule, and so do the connections of a client id. Only the items
+ * of one connection stay in order.
  */
 export class RoundRobinQueue<T> {
   readonly #lines = new Map<string, Line<T>>();
@@ -24,6 +32,9 @@ export class RoundRobinQueue<T> {
   readonly #order = new Deque<Line<T>>();
   /** An empty per-subject queue, kept for reuse. Queues drain often, and should not grow a new buffer each time. */
   #spare: Line<T> | undefined;
+  #spareBranch: RoundRobinQueue<T> | undefined;
+  /** The level of `Sender` by which this queue tells its lines apart. */
+  #level = 0;
   #length = 0;
 
   get length(): number {
@@ -34,26 +45,13 @@ export class RoundRobinQueue<T> {
     return this.#order.length;
   }
 
-  /**
-   * Whether `subject` can enqueue one more item without exceeding its fair share of the total capacity, `lengthMax`.
-   */
-  hasCapacityFor(subject: string, lengthMax: number): boolean {
-    return usedRatio(subject, this.lengthOf(subject) + 1, lengthMax, this.#length + 1) <= 1;
+  push(sharer: Sharer, item: T): void {
+    this.#enter(sharer).push(item);
   }
 
-  lengthOf(subject: string): number {
-    return this.#lines.get(subject)?.items.length ?? 0;
-  }
-
-  push(subject: string, item: T): void {
-    this.#lineOf(subject).items.push(item);
-    this.#length += 1;
-  }
-
-  /** Adds an item before the others of its subject. */
-  unshift(subject: string, item: T): void {
-    this.#lineOf(subject).items.unshift(item);
-    this.#length += 1;
+  /** Adds an item before the others of its connection. */
+  unshift(sharer: Sharer, item: T): void {
+    this.#enter(sharer).unshift(item);
   }
 
   /**
@@ -61,40 +59,49 @@ export class RoundRobinQueue<T> {
    * or until `unshift` is called for the item's subject.
    */
   peek(): T | undefined {
-    return this.#order.peek()?.items.peek();
+    const line = this.#order.peek();
+    return line?.branch === undefined ? line?.items.peek() : line.branch.peek();
   }
 
-  /** Looks `distance` items ahead in the queue of the subject being served. A distance of 0 is the same as `peek`. */
+  /** Looks `distance` items ahead in the queue of the connection being served. A distance of 0 is the same as `peek`. */
   behind(distance: number): T | undefined {
-    return this.#order.peek()?.items.at(distance);
+    const line = this.#order.peek();
+    return line?.branch === undefined ? line?.items.at(distance) : line.branch.behind(distance);
   }
 
-  lastOf(subject: string): T | undefined {
-    return this.#lines.get(subject)?.items.peekLast();
+  lastOf(sharer: Sharer): T | undefined {
+    const line = this.#lines.get(nameAt(sharer, this.#level));
+    if (line === undefined) return undefined;
+    if (line.branch !== undefined) return line.branch.lastOf(sharer);
+    return isSameClient(line.sharer, sharer) ? line.items.peekLast() : undefined;
   }
 
   shift(cost = 1): T | undefined {
     const line = this.#order.peek();
     if (line === undefined) return undefined;
-    const item = line.items.shift();
+    const { items, branch } = line;
+    const item = branch === undefined ? items.shift() : branch.shift(cost);
     this.#length -= 1;
-    if (line.items.length > 0) {
-      this.charge(cost);
+    if (items.length > 0 || (branch !== undefined && branch.length > 0)) {
+      this.#spend(line, cost);
     } else {
       this.#order.shift();
-      this.#lines.delete(line.subject);
+      this.#lines.delete(line.name);
+      this.#spareBranch = branch ?? this.#spareBranch;
+      line.branch = undefined;
+      line.sharer = "";
       this.#spare = line;
       this.#advance();
     }
     return item;
   }
 
-  /** Charges `cost` to the next item's subject, without dequeuing the item. */
+  /** Charges `cost` to the next item's sender, without dequeuing the item. */
   charge(cost: number): void {
     const line = this.#order.peek();
-    if (line === undefined || this.#order.length === 1) return;
-    line.used += cost;
-    this.#advance();
+    if (line === undefined) return;
+    line.branch?.charge(cost);
+    this.#spend(line, cost);
   }
 
   /** Moves on to the next subject, because the next item cannot be served now. */
@@ -103,14 +110,23 @@ export class RoundRobinQueue<T> {
     if (line !== undefined) this.#order.push(line);
   }
 
-  /** The oldest item of each subject. */
+  /** The oldest item of each connection. */
   *firsts(): Generator<T, void> {
-    for (const { items } of this.#order) yield items.peek() as T;
+    for (const { items, branch } of this.#order) {
+      if (branch === undefined) yield items.peek() as T;
+      else yield* branch.firsts();
+    }
   }
 
   /** Iterates subject by subject, which is not the order in which items are served. */
   *[Symbol.iterator](): Generator<T, void> {
-    for (const { items } of this.#order) yield* items;
+    for (const { items, branch } of this.#order) yield* branch ?? items;
+  }
+
+  #spend(line: Line<T>, cost: number): void {
+    if (this.#order.length === 1) return;
+    line.used += cost;
+    this.#advance();
   }
 
   #advance(): void {
@@ -121,15 +137,38 @@ export class RoundRobinQueue<T> {
     }
   }
 
-  #lineOf(subject: string): Line<T> {
+  /** Counts one more item, and returns the connection's queue, to which the caller must add it. */
+  #enter(sharer: Sharer): Deque<T> {
+    const line = this.#lineOf(sharer);
+    this.#length += 1;
+    if (line.branch === undefined && isSameClient(line.sharer, sharer)) return line.items;
+    return (line.branch ?? this.#split(line)).#enter(sharer);
+  }
+
+  /** Moves a line's items to a queue of the next level. */
+  #split(line: Line<T>): RoundRobinQueue<T> {
+    const branch = this.#spareBranch ?? new RoundRobinQueue<T>();
+    this.#spareBranch = undefined;
+    branch.#level = this.#level + 1;
+    branch.#length = line.items.length;
+    const first = branch.#lineOf(line.sharer);
+    const empty = first.items;
+    first.items = line.items;
+    line.items = empty;
+    return (line.branch = branch);
+  }
+
+  #lineOf(sharer: Sharer): Line<T> {
+    const name = nameAt(sharer, this.#level);
     const first = this.#order.peek();
-    let line = first?.subject === subject ? first : this.#lines.get(subject);
+    let line = first?.name === name ? first : this.#lines.get(name);
     if (line !== undefined) return line;
-    line = this.#spare ?? { subject, items: new Deque<T>(), used: 0 };
+    line = this.#spare ?? { name, sharer, items: new Deque<T>(), branch: undefined, used: 0 };
     this.#spare = undefined;
-    line.subject = subject;
+    line.name = name;
+    line.sharer = sharer;
     line.used = 0;
-    this.#lines.set(subject, line);
+    this.#lines.set(name, line);
     this.#order.push(line);
     return line;
   }

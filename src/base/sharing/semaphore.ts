@@ -1,6 +1,9 @@
 import { shareOfFree } from "../limits.ts";
 import { UsageBySubject } from "./usage-by-subject.ts";
 import { RoundRobinQueue } from "./round-robin-queue.ts";
+import { principalOf } from "./sender.ts";
+import type { Sharer } from "./sender.ts";
+import { Shares } from "./shares.ts";
 
 export interface SemaphoreOptions {
   /**
@@ -11,48 +14,47 @@ export interface SemaphoreOptions {
    * that client's concurrency by a third or more.
    */
   readonly perSubjectMax?: number;
+  /** The limit that `mayWait` applies to the waiting tasks. */
+  readonly waitingMax?: number;
 }
 
 interface Waiter {
-  readonly subject: string;
+  readonly sharer: Sharer;
   readonly slots: number;
   readonly start: () => void;
 }
 
 /**
- * Limits the number of concurrent tasks. Further tasks wait in one queue per subject (client identity), and these
- * queues are served round robin.
+ * Limits the number of concurrent tasks. Further tasks wait, and their principals, client ids and connections take
+ * turns.
  */
 export class Semaphore {
   readonly #runningMax: number;
   readonly #perSubjectMax: number;
   readonly #running = new UsageBySubject();
   readonly #waiters = new RoundRobinQueue<Waiter>();
+  readonly #waiting: Shares | undefined;
 
   constructor(runningMax: number, options: SemaphoreOptions = {}) {
     this.#runningMax = runningMax;
+    if (options.waitingMax !== undefined) this.#waiting = new Shares(options.waitingMax);
     this.#perSubjectMax =
       options.perSubjectMax ?? Math.ceil((runningMax * shareOfFree) / (1 + shareOfFree));
   }
 
-  /** The number of slots that a subject holds, plus its waiting tasks. */
-  countOf(subject: string): number {
-    return this.#running.of(subject) + this.#waiters.lengthOf(subject);
-  }
-
-  /** Whether one more task fits into the subject's share of `waitingMax`. If not, the caller must reject the task. */
-  mayWait(subject: string, waitingMax: number): boolean {
-    return this.#waiters.hasCapacityFor(subject, waitingMax);
+  /** Whether one more task fits into the sender's share of `waitingMax`. If not, the caller must reject the task. */
+  mayWait(sharer: Sharer): boolean {
+    return this.#waiting?.admits(sharer, 1) ?? true;
   }
 
   /** Acquires the slots, runs `work`, and releases the slots even if `work` fails. */
-  async run<T>(work: () => Promise<T>, subject = "", slots = 1): Promise<T> {
-    const wait = this.acquire(subject, slots);
+  async run<T>(work: () => Promise<T>, sharer: Sharer = "", slots = 1): Promise<T> {
+    const wait = this.acquire(sharer, slots);
     if (wait !== undefined) await wait;
     try {
       return await work();
     } finally {
-      this.release(subject, slots);
+      this.release(sharer, slots);
     }
   }
 
@@ -60,26 +62,29 @@ export class Semaphore {
    * Acquires slots. Returns undefined if they were free, or else a promise that resolves once they are acquired. The
    * caller must `release` them, even if it has stopped waiting.
    */
-  acquire(subject = "", slots = 1): Promise<void> | undefined {
+  acquire(sharer: Sharer = "", slots = 1): Promise<void> | undefined {
+    const subject = principalOf(sharer);
     if (this.#waiters.length === 0 && this.#isFree(slots) && this.#isInShare(subject, slots)) {
       this.#running.add(subject, slots);
       return undefined;
     }
     return new Promise((start) => {
-      this.#waiters.push(subject, { subject, slots, start });
+      this.#waiters.push(sharer, { sharer, slots, start });
+      this.#waiting?.add(sharer, 1);
       this.#admit();
     });
   }
 
-  release(subject = "", slots = 1): void {
-    this.#running.add(subject, -slots);
+  release(sharer: Sharer = "", slots = 1): void {
+    this.#running.add(principalOf(sharer), -slots);
     this.#admit();
   }
 
   #admit(): void {
     const waiters = this.#waiters;
     for (let passed = 0; passed < waiters.subjectCount;) {
-      const { subject, slots, start } = waiters.peek() as Waiter;
+      const { sharer, slots, start } = waiters.peek() as Waiter;
+      const subject = principalOf(sharer);
       if (!this.#isInShare(subject, slots)) {
         waiters.pass();
         passed += 1;
@@ -88,6 +93,7 @@ export class Semaphore {
       // No task may overtake the next waiter, so a task that needs many slots cannot starve.
       if (!this.#isFree(slots)) return;
       waiters.shift(slots);
+      this.#waiting?.add(sharer, -1);
       this.#running.add(subject, slots);
       passed = 0;
       start();

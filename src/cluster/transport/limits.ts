@@ -105,8 +105,13 @@ export const peerHungMs = 3_000;
 /** The maximum number of pending outbound calls, and of running inbound calls per method and calling server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
-/** Replaces `peerCallsMax` and `peerCallsServedMax` for long polls, which are counted separately. */
-export const peerLongPollsMax = 20_000;
+/** The long polls that the clients of a follower share. */
+export const forwardedLongPollsMax = 20_000;
+/**
+ * Replaces `peerCallsMax` and `peerCallsServedMax` for long polls, which are counted separately. It covers
+ * `forwardedLongPollsMax` with its reserves (see `Shares`).
+ */
+export const peerLongPollsMax = 23_000;
 /**
  * How long a server that is shutting down waits for its peers' pending calls to complete. Client requests get the same
  * grace period.

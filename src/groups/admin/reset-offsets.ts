@@ -70,7 +70,7 @@ async function offsetAt(
     // Capture the end first, so that the group does not skip records that are appended during the search.
     const end = log.stableOffset;
     const search = {
-      subject: access?.caller.subject ?? "",
+      sender: access?.caller.subject ?? "",
       isolation: "committed",
       endMs,
       turns,

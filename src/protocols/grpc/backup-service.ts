@@ -17,7 +17,7 @@ import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { inResponseSlot, openCallOf, senderOf } from "./open-call.ts";
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
 
@@ -50,8 +50,10 @@ export class BackupService {
   }
 
   async #serve(call: Call): Promise<void> {
-    const subject = subjectOf(call);
-    const rejection = this.#stopped ?? this.#rejectionOf(subject);
+    const { subject, connection = "" } = senderOf(call);
+    // Backups are too few for a reserve. A principal's clients share its limit, and each anonymous client has its own.
+    const holder = subject || ` ${connection}`;
+    const rejection = this.#stopped ?? this.#rejectionOf(holder, subject);
     if (rejection !== undefined) {
       call.emit("error", this.#statusOf(rejection, call));
       return;
@@ -59,14 +61,14 @@ export class BackupService {
     const ended = new AbortController();
     const end = (error?: unknown): void => {
       if (!this.#ends.delete(end)) return;
-      this.#running.add(subject, -1);
+      this.#running.add(holder, -1);
       ended.abort(new ProglogError("CANCELLED", "the call has ended"));
       if (call.cancelled) return;
       if (error === undefined) call.end();
       else call.emit("error", this.#statusOf(error, call));
     };
     this.#ends.add(end);
-    this.#running.add(subject, 1);
+    this.#running.add(holder, 1);
     onAbort(signalOf(call), () => end());
     // Log who starts a backup, as for admin changes, because a backup can read all records of all topics.
     this.#observer.log("info", "backup.started", { subject, peer: call.getPeer() });
@@ -83,9 +85,9 @@ export class BackupService {
     }
   }
 
-  #rejectionOf(subject: string): ProglogError | undefined {
+  #rejectionOf(holder: string, subject: string): ProglogError | undefined {
     const { backupsMax, backupsPerSubjectMax } = limits;
-    const isOwn = this.#running.of(subject) >= backupsPerSubjectMax;
+    const isOwn = this.#running.of(holder) >= backupsPerSubjectMax;
     if (!isOwn && this.#running.total < backupsMax) return undefined;
     const limit = isOwn ? `${backupsPerSubjectMax} backups per client` : `${backupsMax} backups`;
     const message = `this server runs at most ${limit} at a time. Retry when one has finished`;

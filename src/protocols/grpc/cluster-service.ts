@@ -8,7 +8,7 @@ import { callMethod } from "#server/service";
 import type { MethodHost } from "#server/service";
 import { signalOf, statusWith, unary } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
-import { clientOf, openCallOf } from "./open-call.ts";
+import { clientOf, openCallOf, senderOf } from "./open-call.ts";
 
 type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffer>>>;
 
@@ -39,7 +39,14 @@ export class ClusterService {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
       const access = openCallOf(call)?.access;
       const request = decodeRequest(bytes);
-      const result = await callMethod(this.#host, name, request, access, signalOf(call));
+      const result = await callMethod(
+        this.#host,
+        name,
+        request,
+        access,
+        signalOf(call),
+        senderOf(call),
+      );
       const response = encodeResponse(result);
       if (METHODS[name].returnsRecords) {
         clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);

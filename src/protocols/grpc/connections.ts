@@ -235,7 +235,7 @@ export class GrpcConnections {
       return;
     }
     call.stream.pause();
-    shortSteps.defer(call.connection.account.subject, () => this.#start(call, dispatch));
+    shortSteps.defer(call.waitingSender, () => this.#start(call, dispatch));
   }
 
   #start(call: OpenCall, dispatch: () => void): void {

@@ -12,7 +12,7 @@ import type {
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
-import { clientOf, openCallOf, subjectOf } from "./open-call.ts";
+import { clientOf, openCallOf, senderOf } from "./open-call.ts";
 
 type Call = ServerWritableStream<Buffer, Buffer>;
 type Source = Pick<TailStream, "resume" | "close">;
@@ -46,11 +46,11 @@ async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat
     const tails = found instanceof Promise ? await found : found;
     const request = checkOffsets(tails.log, decoded);
     if (request.minOffset !== undefined && isBehind(tails.log, request)) {
-      await tails.waitFor(request.minOffset, signal(), subjectOf(call));
+      await tails.waitFor(request.minOffset, signal(), senderOf(call));
     }
     if (call.cancelled) return;
     const { offset, maxRecords, maxBytes } = request;
-    const options = { subject: subjectOf(call), format, offset, maxRecords, maxBytes };
+    const options = { sender: senderOf(call), format, offset, maxRecords, maxBytes };
     sink.follow(tails.viewFor(request.decode, access).follow(sink, options));
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);

@@ -6,7 +6,7 @@ import { signalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import { CallSink } from "./consume-stream.ts";
 import * as limits from "./limits.ts";
-import { type OpenCall, openCallOf, subjectOf } from "./open-call.ts";
+import { type OpenCall, openCallOf, senderOf } from "./open-call.ts";
 
 type Call = ServerWritableStream<Buffer, Buffer>;
 
@@ -29,9 +29,9 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
     const partitions = all
       .slice(0, endOffsets?.length)
       .map((each) => (request.decode ? tails.decoded(each, access) : each));
-    const subject = subjectOf(call);
+    const sender = senderOf(call);
     const formatOf = (): typeof BATCHES => BATCHES;
-    const options = { subject, partitions, offsets, endOffsets, resumed, maxRecords: 0, formatOf };
+    const options = { sender, partitions, offsets, endOffsets, resumed, maxRecords: 0, formatOf };
     sink.followTopic(new WholeTopicStream(tails, sink, options));
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);

@@ -52,7 +52,7 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { clientOf, inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { clientOf, inResponseSlot, openCallOf, senderOf } from "./open-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 import { ProduceGroupsCall } from "./produce-groups.ts";
 import { ProduceStream } from "./produce-stream.ts";
@@ -131,7 +131,7 @@ export class LogService {
           });
         const access = openCallOf(call)?.access;
         const reader = {
-          subject: subjectOf(call),
+          sender: senderOf(call),
           client: clientOf(call),
           span: spanOf(call),
           inSlot,
@@ -233,7 +233,7 @@ export class LogService {
     this.#checkOpen();
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
-    const caller = { subject: subjectOf(call), signal: signal(), holding, access: holding?.access };
+    const caller = { sender: senderOf(call), signal: signal(), holding, access: holding?.access };
     return inResponseSlot(call, signal, async () => {
       const response = encodeSearchResponse(await searchRecords(this.#tails, request, caller));
       clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);
@@ -250,7 +250,7 @@ export class LogService {
     const offsets =
       timestampMs === undefined
         ? offsetsOf(log)
-        : await offsetsSince(log, timestampMs, { subject: subjectOf(call), signal: signal() });
+        : await offsetsSince(log, timestampMs, senderOf(call), signal());
     const all = request.allPartitions === true ? partitionsFrom(this.#tails.topics, log, 0) : [];
     const partitions = all.map((each) => withState(offsetsOf(each), each));
     return encodeGetOffsetsResponse(withState(offsets, log), linearizable, partitions);

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { LOG_METHODS } from "#api/codecs";
 import { CLIENT_ID_HEADER, decodeClientId, THROTTLE_HEADER } from "#base";
-import type { ProglogError } from "#base";
+import type { ProglogError, Sender } from "#base";
 import { headersCost, Holding } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable } from "#server/service";
 import { isUnrepeatable } from "./connection.ts";
@@ -68,6 +68,13 @@ export class OpenCall extends Holding {
     return (this.client = sessions.session(principal, this.#clientId, this.#userAgent));
   }
 
+  /** Identifies the client while the call waits to start, which is before `identify`. */
+  get waitingSender(): Sender {
+    const { account, socket } = this.connection;
+    const connection = String((socket as Partial<Socket>).remotePort);
+    return { subject: account.subject, clientId: this.#clientId, connection };
+  }
+
   /** Charges the request data that waits in the stream's buffer to the memory meter. Returns the change in bytes. */
   holdUnread(): number {
     const change = this.stream.readableLength - this.#unreadBytes;
@@ -116,6 +123,10 @@ export function openCallOf(call: Call): OpenCall | undefined {
 /** The name of the call's client; empty without access control. */
 export function subjectOf(call: Call): string {
   return openCallOf(call)?.caller?.subject ?? "";
+}
+
+export function senderOf(call: Call): Sender {
+  return clientOf(call)?.sender ?? { subject: subjectOf(call) };
 }
 
 export function clientOf(call: Call): ClientSession | undefined {

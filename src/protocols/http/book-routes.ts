@@ -84,7 +84,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
     offset,
     () => exchange.signal,
     encodeBookRecord,
-    { subject: exchange.subject, span },
+    { sender: exchange.sender, span },
   );
   exchange.throwIfRevoked();
   exchange.consumed(DEFAULT_TOPIC, json.length);

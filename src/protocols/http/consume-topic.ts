@@ -51,7 +51,7 @@ export async function consumeTopic(
   for (const log of partitions) {
     const minOffset = minOffsets[log.partition];
     if (minOffset === undefined || !isBehind(log, withFields(topic, { minOffset }))) continue;
-    await context.tails.of(log).waitFor(minOffset, exchange.signal, exchange.subject);
+    await context.tails.of(log).waitFor(minOffset, exchange.signal, exchange.sender);
   }
   const endOf = (log: PartitionReader): number =>
     endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
@@ -98,8 +98,8 @@ export async function consumeTopic(
     return;
   }
   const endOffsets = follow ? undefined : partitions.map(endOf);
-  const { subject } = exchange;
-  const read = { subject, partitions, offsets, endOffsets, maxRecords };
+  const { sender } = exchange;
+  const read = { sender, partitions, offsets, endOffsets, maxRecords };
   sendStream(context, exchange, kind, (stream) => {
     stream.followTopic(context.tails, read, hasIds);
     if (hasIds && resumeAt === undefined && start === "end") stream.tellPosition(offsets.join("."));

@@ -56,7 +56,7 @@ export async function consumeRecords(
   const minOffset = readMinOffset(query);
   const freshness = withFields(readTopic(query), { minOffset });
   if (minOffset !== undefined && isBehind(log, freshness)) {
-    await exchange.unlessRevoked(tails.waitFor(minOffset, exchange.signal, exchange.subject));
+    await exchange.unlessRevoked(tails.waitFor(minOffset, exchange.signal, exchange.sender));
   }
   // When a client resumes, the records that it has already received count toward `limit`. With `from=end` they cannot
   // be counted, because the offset at which the first request started is unknown.
@@ -85,7 +85,7 @@ export async function consumeRecords(
     return;
   }
   sendStream(context, exchange, kind, (stream) => {
-    stream.follow(tails, { subject: exchange.subject, offset, maxRecords: left, endOffset });
+    stream.follow(tails, { sender: exchange.sender, offset, maxRecords: left, endOffset });
     if (resumeAt === undefined && isFromEnd) stream.tellPosition(String(offset - 1));
     if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset))) {
       stream.endsWith(LAST_OF_ALL);

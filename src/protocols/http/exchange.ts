@@ -10,6 +10,7 @@ import type {
   CallObserver,
   ObservedCall,
   Observer,
+  Sender,
 } from "#base";
 import { boundedText, failureOf, QuotaTurn } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable, QuotaKey } from "#server/service";
@@ -112,9 +113,8 @@ export class HttpExchange {
     response.once("close", () => this.#ended());
   }
 
-  /** The name of the caller; empty without access control. */
-  get subject(): string {
-    return this.origin.subject;
+  get sender(): Sender {
+    return this.client?.sender ?? this.origin;
   }
 
   /** Counts the request for its client, and sets `origin`. */

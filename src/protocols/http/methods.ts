@@ -48,7 +48,7 @@ export async function call<Name extends ControlMethodName>(
   // The call may take effect even if it fails, so stop marking every failure as `proglog-not-appended`.
   exchange.proposed = true;
   const signal = METHODS[name].longPoll && exchange.signal;
-  const called = callMethod(context, name, request, exchange.access, signal);
+  const called = callMethod(context, name, request, exchange.access, signal, exchange.sender);
   const response = await (METHODS[name].changes ? called : exchange.unlessRevoked(called));
   const { topics } = context;
   // On a follower, wait until the topic change has been applied locally, so that the client's next request sees it.

@@ -32,7 +32,12 @@ export async function getOffsets(context: GatewayContext, exchange: HttpExchange
       });
     }
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
-    const { lowest, next, stable, atTimestamp } = await offsetsSince(log, timestampMs, exchange);
+    const { lowest, next, stable, atTimestamp } = await offsetsSince(
+      log,
+      timestampMs,
+      exchange.sender,
+      exchange.signal,
+    );
     return { lowest, next, stable, visible_end: visibleEnd(), at_timestamp: atTimestamp ?? null };
   };
   if (!namesAllPartitions(query)) {

@@ -1,8 +1,8 @@
 import { asWholeNumber, describe } from "#api/codecs";
 import { invalid, parseMoment } from "#base";
 import { offsetsSince } from "#server/service";
-import type { PartitionReader, ReadCaller } from "#server/service";
-import type { Query } from "./exchange.ts";
+import type { PartitionReader } from "#server/service";
+import type { HttpExchange, Query } from "./exchange.ts";
 
 export type Position = "start" | "end" | number | Date;
 
@@ -40,11 +40,16 @@ export async function offsetAt(
   log: PartitionReader,
   position: Position,
   end: number,
-  caller: ReadCaller,
+  caller: Pick<HttpExchange, "sender" | "signal">,
 ): Promise<number> {
   if (position === "start") return log.lowestOffset;
   if (position === "end") return end;
   if (typeof position === "number") return position;
-  const { atTimestamp, next } = await offsetsSince(log, position.getTime(), caller);
+  const { atTimestamp, next } = await offsetsSince(
+    log,
+    position.getTime(),
+    caller.sender,
+    caller.signal,
+  );
   return atTimestamp ?? next;
 }

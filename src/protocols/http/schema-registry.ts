@@ -28,7 +28,12 @@ export async function handleRegistryRequest(
   const body = hasBody ? (await exchange.readBody("BATCH_TOO_LARGE")).toString() : "";
   exchange.proposed = true;
   const target = search === "" ? path : `${path}?${search}`;
-  const response = await registry.call({ method, path: target, body }, access, signal);
+  const response = await registry.call(
+    { method, path: target, body },
+    access,
+    signal,
+    exchange.sender,
+  );
   exchange.respond(response.status, CONTENT_TYPE, response.body);
 }
 

@@ -40,7 +40,7 @@ export async function search(context: GatewayContext, exchange: HttpExchange): P
   } as const;
   await exchange.admitRead();
   const { signal, open } = exchange;
-  const caller = { subject: exchange.subject, signal, holding: open, access: exchange.access };
+  const caller = { sender: exchange.sender, signal, holding: open, access: exchange.access };
   await open.responseSlots.run(
     () => signal,
     async () => {

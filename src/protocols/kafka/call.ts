@@ -1,5 +1,5 @@
 import { ProglogError } from "#base";
-import type { AppendOrigin, Observer, TopicSettings } from "#base";
+import type { AppendOrigin, Observer, Sender, TopicSettings } from "#base";
 import type { Coordinator, GroupClient } from "#groups/kafka/driver";
 import { NO_TOPIC_ID, OPERATIONS, permissionOfKafka, TopicIds } from "#server/service";
 import type {
@@ -182,6 +182,10 @@ export class KafkaCall {
   /** The authenticated client's name; empty if the server does not identify clients. */
   get subject(): string {
     return this.login.caller?.subject ?? "";
+  }
+
+  get sender(): Sender {
+    return this.session.sender;
   }
 
   /** The client's name and connection, which are passed to the log with each append. */

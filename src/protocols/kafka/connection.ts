@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
-import type { CallKind, CallObserver, ObservedCall } from "#base";
+import type { CallKind, CallObserver, ObservedCall, Sender } from "#base";
 import { ClientTable, ConnectionDebts, inFlightAppendsOf, WORKAROUNDS } from "#server/service";
 import type { Account, ClientConnection, ClientSession, ShortSteps } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
@@ -117,6 +117,7 @@ export class KafkaConnection {
    */
   #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
+  #lastSender: Sender | undefined;
   readonly #clients: ClientConnection;
   /** The session that has been told the client's software. */
   #described: ClientSession | undefined;
@@ -305,7 +306,7 @@ export class KafkaConnection {
     if (!this.#mayRead) this.#socket.pause();
     if (this.#awaitsTurn) return;
     this.#awaitsTurn = true;
-    this.#options.steps.defer(this.#account.subject, () => {
+    this.#options.steps.defer(this.#sender, () => {
       this.#awaitsTurn = false;
       if (!this.#socket.destroyed) this.#proceed();
     });
@@ -393,15 +394,16 @@ export class KafkaConnection {
       const length = this.#frames.nextLength(requestBytesMax) ?? 0;
       if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
       this.#checkFits(length);
-      this.#arriving = new RequestMemory(this.#options.memory, this.#account);
-      this.#arriving.expect(length, this.#clientId, () => this.#proceed());
+      this.#arriving = new RequestMemory(this.#options.memory, this.#account, this.#sender);
+      this.#arriving.expect(length, () => this.#proceed());
       return false;
     }
     const { header, handler } = this.#identify(frame);
     if (handler.needsLogin && header !== undefined && this.#login.isOpen) {
       this.#count(header, frame);
     }
-    const memory = this.#arriving ?? new RequestMemory(this.#options.memory, this.#account);
+    const memory =
+      this.#arriving ?? new RequestMemory(this.#options.memory, this.#account, this.#sender);
     const bytes = frame.length;
     this.#arriving = undefined;
     this.#bytes += bytes;
@@ -434,7 +436,16 @@ export class KafkaConnection {
   }
 
   #sessionOf(clientId: string | null): ClientSession {
-    return this.#clients.session(this.#login.caller?.subject ?? "", clientId ?? "");
+    const session = this.#clients.session(this.#login.caller?.subject ?? "", clientId ?? "");
+    this.#lastSender = session.sender;
+    return session;
+  }
+
+  /** The sender of the latest request. It stands in for that of a request whose header is not decoded yet. */
+  get #sender(): Sender {
+    const { subject } = this.#account;
+    if (this.#lastSender?.subject === subject) return this.#lastSender;
+    return { subject, clientId: this.#clientId };
   }
 
   /**
@@ -469,7 +480,7 @@ export class KafkaConnection {
     last.atMs = performance.now();
     const { frame, header } = last;
     const handler = HANDLERS.get(HEARTBEAT.key) as Handler;
-    const memory = new RequestMemory(this.#options.memory, this.#account);
+    const memory = new RequestMemory(this.#options.memory, this.#account, this.#sender);
     const reader = new WireReader(frame);
     decodeRequestHeader(reader);
     const call = this.#callOf({ handler, memory, bytes: frame.length }, header);
@@ -635,14 +646,14 @@ export class KafkaConnection {
   }
 
   async #respond(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
-    const { subject } = this.#account;
+    const sender = this.#sender;
     const { handler, memory } = exchange;
     // Decoding a large request is slow, so it queues behind other long steps (see `long-steps.ts`).
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
     if (isLarge && areStepsWaiting()) {
       hasWaited = true;
-      await ownTurn(subject);
+      await ownTurn(sender);
     }
     let begun = this.#tryToBegin(exchange, header);
     if (begun instanceof Promise) {
@@ -652,7 +663,7 @@ export class KafkaConnection {
     if (!begun.hasCapacity) {
       hasWaited = true;
       await memory.waitToWork(begun.workBytes);
-      if (isLarge) await ownTurn(subject);
+      if (isLarge) await ownTurn(sender);
       begun = await this.#tryToBegin(exchange, header);
       assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
     }
@@ -665,7 +676,7 @@ export class KafkaConnection {
     if (write === undefined) return undefined;
     const writer = newFrame();
     encodeResponseHeader(writer, header);
-    for (const steps = write(writer); steps.next().done !== true;) await ownTurn(subject);
+    for (const steps = write(writer); steps.next().done !== true;) await ownTurn(sender);
     session?.count(0, 0, writer.length);
     return framed(writer);
   }
@@ -683,7 +694,7 @@ export class KafkaConnection {
     checkOpen();
     const request = decodeInTurns(
       { handler, frame, version: header.apiVersion },
-      this.#account.subject,
+      this.#sender,
       checkOpen,
     );
     return request instanceof Promise

@@ -1,4 +1,5 @@
 import { Semaphore } from "#base";
+import type { Sharer } from "#base";
 import * as limits from "./limits.ts";
 import { ownTurn } from "./long-steps.ts";
 import { decodeRequestHeader } from "./messages/index.ts";
@@ -21,7 +22,7 @@ const decoding = new Semaphore(1);
  */
 export function decodeInTurns(
   { handler, frame, version }: RawRequest,
-  subject: string,
+  sender: Sharer,
   checkWanted: () => void,
 ): DecodedRequest | Promise<DecodedRequest> {
   const reader = readerAfterHeader(frame);
@@ -32,17 +33,17 @@ export function decodeInTurns(
       : handler.decodeInSteps(reader, version).next().value;
   // Many elements have used much of this turn. Call `ownTurn` only to occupy the queue in `long-steps.ts`, which makes
   // other large requests wait for a later turn.
-  if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(subject);
+  if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(sender);
   if (request) return request;
   return decoding.run(async () => {
     // Begin again, so that a request holds no decoded elements while it waits for `decoding`.
     for (const steps = handler.decodeInSteps(readerAfterHeader(frame), version); ;) {
-      await ownTurn(subject);
+      await ownTurn(sender);
       checkWanted();
       const step = steps.next();
       if (step.done === true) return step.value;
     }
-  }, subject);
+  }, sender);
 }
 
 function readerAfterHeader(frame: Buffer): WireReader {

@@ -3,15 +3,16 @@
  * hundreds of requests would run in the same turn, and delay small requests and Raft's heartbeats.
  */
 import { RoundRobinQueue } from "#base";
+import type { Sharer } from "#base";
 import * as limits from "./limits.ts";
 
 /** The long steps that are waiting to run, at most one per running request. Clients are served round robin. */
 const waiting = new RoundRobinQueue<() => void>();
 
 /** Resolves in a later turn of the event loop, in which no other long step runs. */
-export function ownTurn(subject: string): Promise<void> {
+export function ownTurn(sender: Sharer): Promise<void> {
   return new Promise((resolve) => {
-    waiting.push(subject, resolve);
+    waiting.push(sender, resolve);
     if (waiting.length === 1) setImmediate(next);
   });
 }
@@ -31,11 +32,11 @@ function next(): void {
  * (pacer.isDue()) await pacer.pause()`.
  */
 export class Pacer {
-  readonly #subject: string;
+  readonly #sender: Sharer;
   #count = 0;
 
-  constructor(subject: string) {
-    this.#subject = subject;
+  constructor(sender: Sharer) {
+    this.#sender = sender;
   }
 
   /** Counts one element. Returns true if the caller must `pause` before processing that element. */
@@ -45,6 +46,6 @@ export class Pacer {
 
   pause(): Promise<void> {
     this.#count = 1;
-    return ownTurn(this.#subject);
+    return ownTurn(this.#sender);
   }
 }

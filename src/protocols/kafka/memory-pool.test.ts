@@ -44,7 +44,8 @@ test("principals take turns, and the client ids of one principal share its turns
   const order: string[] = [];
   for (const name of ["a/x", "a/x", "a/x", "a/y", "b/x", "b/x"]) {
     const allocation = new Allocation();
-    void pool.wait(allocation, 20 * MiB, ...name.split("/")).then(() => {
+    const [subject = "", clientId] = name.split("/");
+    void pool.wait(allocation, 20 * MiB, { subject, clientId }).then(() => {
       order.push(name);
       holder = allocation;
     });

@@ -1,4 +1,5 @@
-import { assert, RoundRobinQueue } from "#base";
+import { assert } from "#base";
+import type { Sharer } from "#base";
 import { Linked, LinkedRoundRobin } from "#server/service";
 import type { Meter } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
@@ -34,7 +35,7 @@ export class Pool {
   readonly #onWait: () => void;
   readonly #main: Part;
   readonly #reserve: Part;
-  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new SizeClass());
+  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new LinkedRoundRobin<Allocation>());
   #waiting = 0;
   /** The round-robin position: the index of the queue (size class) whose waiting allocation is granted next. */
   #nextClass = 0;
@@ -79,12 +80,12 @@ export class Pool {
    * Waits until `bytes` can be allocated, and then resolves with true. Call this only after `tryTake` has failed.
    * Resolves with false if `release` cancels the wait.
    */
-  wait(allocation: Allocation, bytes: number, subject = "", clientId = ""): Promise<boolean> {
+  wait(allocation: Allocation, bytes: number, sender: Sharer = ""): Promise<boolean> {
     return new Promise((resolve) => {
       const sizeClass = Math.min(Math.ceil(Math.log2(bytes + 1)), SIZE_CLASSES - 1);
       if (!this.isCrowded) this.#nextClass = sizeClass;
       allocation.wanted = { bytes, resolve };
-      this.#queue(sizeClass).push(subject, clientId, allocation);
+      this.#queue(sizeClass).of(sender).push(allocation);
       this.#waiting += 1;
       this.#onWait();
     });
@@ -193,28 +194,7 @@ export class Pool {
 }
 
 /** The waiting allocations of one size. A client that has more connections does not get more of them granted. */
-class SizeClass {
-  readonly #subjects = new RoundRobinQueue<LinkedRoundRobin<Allocation>>();
-
-  push(subject: string, clientId: string, allocation: Allocation): void {
-    let clients = this.#subjects.lastOf(subject);
-    if (clients === undefined) this.#subjects.push(subject, (clients = new LinkedRoundRobin()));
-    clients.of(clientId).push(allocation);
-  }
-
-  peek(): Allocation | undefined {
-    const subjects = this.#subjects;
-    while (subjects.length > 0 && subjects.peek()?.peek() === undefined) subjects.shift(0);
-    return subjects.peek()?.peek();
-  }
-
-  /** Call `peek` first. */
-  shift(): Allocation | undefined {
-    const first = this.#subjects.peek()?.shift();
-    this.#subjects.charge(1);
-    return first;
-  }
-}
+type SizeClass = LinkedRoundRobin<Allocation>;
 
 /** A reservation of bytes in a pool. Only the pool changes the fields. */
 export class Allocation extends Linked {

@@ -17,7 +17,8 @@
  *
  * Fetch sessions and prefetched batches (`fetch/`) are outside these pools, and may use only spare memory.
  */
-import { ProglogError, Shares, usedRatio } from "#base";
+import { principalOf, ProglogError, Shares, usedRatio } from "#base";
+import type { Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import { processMeter, readQueueOf } from "#server/service";
 import type { Account, Meter, PartitionReader } from "#server/service";
@@ -43,7 +44,7 @@ export function keptBytesOf(batches: readonly Uint8Array[]): number {
 }
 
 interface IdleSession {
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly reservedBytes: number;
   evict(): void;
 }
@@ -57,7 +58,7 @@ export class KafkaMemory {
   /** The memory used for prefetching batches from disk (`ReadAhead`), summed over all connections. */
   aheadBytes = 0;
   readonly aheadBytesMax: number;
-  /** The bytes of all fetch sessions, by subject. */
+  /** The bytes of all fetch sessions. */
   readonly sessions: Shares;
   /** The sessions that were unused for `kafkaSessionIdleMs`, oldest first. */
   readonly idleSessions: Set<IdleSession> = new Set();
@@ -89,9 +90,9 @@ export class KafkaMemory {
    * Makes room for a client's fetch sessions to grow by `bytes`, evicting the idle sessions of any client if necessary.
    * Returns whether there is enough room.
    */
-  makeSpaceForSession(subject: string, bytes: number): boolean {
-    const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
-    if (!fits() && !this.#fitsWithoutIdleSessions(subject, bytes)) return false;
+  makeSpaceForSession(sender: Sharer, bytes: number): boolean {
+    const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(sender, bytes);
+    if (!fits() && !this.#fitsWithoutIdleSessions(principalOf(sender), bytes)) return false;
     for (const session of this.idleSessions) {
       if (fits()) break;
       session.evict();
@@ -104,7 +105,7 @@ export class KafkaMemory {
     let growthBytes = bytes;
     for (const session of this.idleSessions) {
       growthBytes -= session.reservedBytes;
-      if (session.subject === subject) ownBytes -= session.reservedBytes;
+      if (principalOf(session.sender) === subject) ownBytes -= session.reservedBytes;
     }
     const { max, total } = this.sessions;
     const ratio = usedRatio(
@@ -165,6 +166,7 @@ export function processKafkaMemory(): KafkaMemory {
 export class RequestMemory {
   readonly #memory: KafkaMemory;
   readonly #account: Account;
+  readonly #sender: Sharer;
   readonly #request = new Allocation();
   readonly #work = new Allocation();
   readonly #response = new Allocation();
@@ -182,7 +184,8 @@ export class RequestMemory {
    */
   giveWay: (() => void) | undefined;
 
-  constructor(memory: KafkaMemory, account: Account) {
+  constructor(memory: KafkaMemory, account: Account, sender: Sharer = account.subject) {
+    this.#sender = sender;
     this.#memory = memory;
     this.#account = account;
   }
@@ -206,11 +209,11 @@ export class RequestMemory {
    * Allocates memory for a request that has not fully arrived. If the pool is full, waits in the background and calls
    * `onGranted` once the memory is allocated. `onGranted` is not called if the allocation succeeds immediately.
    */
-  expect(bytes: number, clientId: string, onGranted: () => void): void {
+  expect(bytes: number, onGranted: () => void): void {
     const { requests } = this.#memory;
     if (requests.tryTake(this.#request, bytes)) return;
     void requests
-      .wait(this.#request, bytes, this.#account.subject, clientId)
+      .wait(this.#request, bytes, this.#sender)
       .then((isGranted) => isGranted && onGranted());
   }
 
@@ -273,7 +276,7 @@ export class RequestMemory {
       const { reads } = this.#memory;
       const needed = Math.max(bytes, baseLimits.batchBytesMax);
       if (reads.tryTake(this.#read, needed)) this.#charge();
-      else await this.#wait(reads, this.#read, needed, readQueueOf(this.#account.subject, log));
+      else await this.#wait(reads, this.#read, needed, readQueueOf(this.#sender, log));
       try {
         return await read();
       } finally {
@@ -330,7 +333,7 @@ export class RequestMemory {
     pool: Pool,
     allocation: Allocation,
     bytes: number,
-    queue: string = this.#account.subject,
+    queue: Sharer = this.#sender,
   ): Promise<void> {
     const isGranted = !this.#isCancelled && (await pool.wait(allocation, bytes, queue));
     if (!isGranted) throw new ProglogError("CANCELLED", "the connection is closed");

@@ -105,7 +105,7 @@ test("topic changes begin a few per turn, in order, without waiting for the earl
   let commit = (): void => undefined;
   const committed = new Promise<object>((resolve) => (commit = () => resolve({})));
   const items = names.map((name) => ({ name }));
-  await attemptEach({ subject: "" } as KafkaCall, items, ({ name }) => {
+  await attemptEach({ sender: { subject: "" } } as KafkaCall, items, ({ name }) => {
     counter.count();
     if (begun.push(name) === length) commit();
     return committed;

@@ -4,6 +4,7 @@ import type {
   CallSchemaRegistryResponse,
   RecordValidator,
   Refusals,
+  Sender,
 } from "#base";
 import { SchemaFormats } from "#schemas/formats";
 import type { FindSchema } from "#schemas/formats";
@@ -43,6 +44,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     { method = "", path: target = "", body = "" }: CallSchemaRegistryRequest,
     access: CallAccess | undefined,
     signal?: AbortSignal,
+    sender?: Sender,
   ): Promise<CallSchemaRegistryResponse> {
     const [path = ""] = target.split("?", 1);
     const call: Call = {
@@ -50,6 +52,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
       formats: this.#formats,
       access: new SubjectAccess(access, this.#topics),
       client: access?.caller.subject ?? "",
+      sender,
       title: `${method} ${target.slice(0, limits.subjectCharsMax)}`,
       query: new URLSearchParams(target.slice(path.length)),
       body,

@@ -11,8 +11,9 @@ import {
   Semaphore,
   shutdownError,
   throwIfAborted,
+  withPrincipal,
 } from "#base";
-import type { Observer, RecordInput } from "#base";
+import type { Observer, RecordInput, Sender } from "#base";
 import { scanTopic } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
 import { tooManyConflicts, registryError } from "./errors.ts";
@@ -37,6 +38,7 @@ export interface StoreDeps {
 
 export interface Writer {
   readonly client: string;
+  readonly sender?: Sender | undefined;
   readonly signal: AbortSignal | undefined;
   /** A description of the request, for use in log messages. */
   readonly title: string;
@@ -56,7 +58,7 @@ export class RegistryStore {
    * Serializes this server's changes. Concurrent ones would append with the same `expectedOffset`, and all but one
    * would have to retry.
    */
-  readonly #writeLock = new Semaphore(1);
+  readonly #writeLock = new Semaphore(1, { waitingMax: limits.waitingChangesMax });
   readonly #closed = new AbortController();
   #table = new RegistryTable();
   #reading: Promise<void> | undefined;
@@ -100,7 +102,8 @@ export class RegistryStore {
     decide: (table: RegistryTable) => Decision<Result>,
   ): Promise<Result> {
     const { client, signal } = writer;
-    if (!this.#writeLock.mayWait(client, limits.waitingChangesMax)) {
+    const sender = withPrincipal(writer.sender ?? "", client);
+    if (!this.#writeLock.mayWait(sender)) {
       throw this.#full("schema_changes", "too many schema changes are queued: retry later", client);
     }
     return this.#writeLock.run(async () => {
@@ -111,7 +114,7 @@ export class RegistryStore {
         if (rows.length === 0 || (await this.#append(table, rows, writer))) return response;
       }
       throw tooManyConflicts();
-    }, client);
+    }, sender);
   }
 
   close(): void {

@@ -46,7 +46,9 @@ const PLAIN_MECHANISM = "SCRAM-SHA-256";
 export class Passwords {
   readonly #users: Current<Users>;
   /** Limits the CPU time that clients can use before they are authenticated. */
-  readonly #slots = new Semaphore(limits.passwordChecksMax);
+  readonly #slots = new Semaphore(limits.passwordChecksMax, {
+    waitingMax: limits.passwordChecksWaitingMax,
+  });
   readonly #observer: Observer;
 
   constructor(users: Current<Users>, observer: Observer = silentObserver) {
@@ -80,7 +82,7 @@ export class Passwords {
    * does not lock out other users.
    */
   async #inSlot<T>(work: () => Promise<T>, name: string): Promise<T> {
-    if (!this.#slots.mayWait(name, limits.passwordChecksWaitingMax)) {
+    if (!this.#slots.mayWait(name)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);
       throw new ProglogError("UNAVAILABLE", "too many logins are waiting for a password check");
     }

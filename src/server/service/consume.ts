@@ -12,7 +12,7 @@ import {
   spanErrorOf,
   withFields,
 } from "#base";
-import type { RecordCursor, Span } from "#base";
+import type { RecordCursor, Sharer, Span } from "#base";
 import { cursorIn } from "#storage/compression";
 import type { CallAccess } from "./access/call-access.ts";
 import type { ClientSession } from "./clients/client-session.ts";
@@ -49,7 +49,7 @@ type InSlot<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 /** The call that reads a single record. */
 export interface RecordReader<T> {
   /** Defaults to an anonymous client. */
-  readonly subject?: string | undefined;
+  readonly sender?: Sharer | undefined;
   /** The client that `consume` charges for the record. */
   readonly client?: ClientSession | undefined;
   readonly span?: Span | undefined;
@@ -70,14 +70,14 @@ export async function readRecord<T>(
   encode: Encode<T>,
   reader: RecordReader<T> = {},
 ): Promise<T> {
-  const { subject, inSlot = (make) => make() } = reader;
+  const { sender, inSlot = (make) => make() } = reader;
   const { log } = tails;
   if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
   const end = log.highWatermark;
   if (offset >= end) throw offsetOutOfRange(offset, log);
   for (const at = { offset, fetches: 0 }; at.offset < end;) {
     if (at.offset >= log.stableOffset) {
-      await tails.waitFor(at.offset, signal(), subject, "stableOffset");
+      await tails.waitFor(at.offset, signal(), sender, "stableOffset");
     }
     const { stableOffset } = log;
     try {
@@ -86,7 +86,7 @@ export async function readRecord<T>(
       at.offset = stableOffset;
     } catch (error) {
       if (!needsFetch(error, at.fetches++)) throw error;
-      await error.fetch(subject ?? "", signal());
+      await error.fetch(sender ?? "", signal());
     }
   }
   // Leave `offset` out of `details`. If it were present, clients would get the generic out-of-range message instead of
@@ -105,7 +105,7 @@ async function readStable<T>(
   at: { offset: number; fetches: number },
   signal: () => AbortSignal,
   encode: Encode<T>,
-  { subject, span }: RecordReader<T>,
+  { sender, span }: RecordReader<T>,
 ): Promise<T | undefined> {
   const { log, all } = source;
   const { offset } = at;
@@ -124,17 +124,17 @@ async function readStable<T>(
         const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);
         assert(batch !== undefined, "a read below the stable offset has a batch");
         next = Math.max(next, batchBaseOffset(batch));
-        const run = await inflateRun([batch], subject);
+        const run = await inflateRun([batch], sender);
         const { isLarge = false } = run;
         const found = isLarge ? undefined : recordOf(run, next, encode);
         return { found, endOffset: batchEndOffset(batch), isLarge };
       },
-      readQueueOf(subject, log),
+      readQueueOf(sender ?? "", log),
     );
     // Reading a large record can involve a long wait, so it runs without holding a `recordReads` slot.
     const range = { offset: next, endOffset };
     const { chunk: record, nextOffset } = isLarge
-      ? await readLargeRecord(source, range, encode, signal(), subject)
+      ? await readLargeRecord(source, range, encode, signal(), sender)
       : { chunk: found, nextOffset: endOffset };
     if (record !== undefined) return record;
     at.offset = next = nextOffset;
@@ -179,7 +179,7 @@ export async function consume(
   const tails = found instanceof Promise ? await found : found;
   const request = checkOffsets(tails.log, decoded);
   if (request.minOffset !== undefined && isBehind(tails.log, request)) {
-    await tails.waitFor(request.minOffset, signal(), reader.subject);
+    await tails.waitFor(request.minOffset, signal(), reader.sender);
   }
   const view = tails.viewFor(request.decode, access);
   const response = await readRecord(view, request.offset, signal, encodeConsumeResponseAt, reader);

@@ -11,19 +11,18 @@ import type {
   ProglogError,
   ScheduleRequest,
   ScheduleResult,
+  Sender,
   TopicPartition,
   TopicState,
   WorkRequest,
   WorkResponse,
 } from "#base";
 
-/** The client that sent a worker call. The gRPC or HTTP layer has already checked the client's permissions. */
-export interface WorkCaller {
-  /**
-   * The subject that is charged for the client's groups, lanes, polls and dead-letter topics. Empty if clients are
-   * anonymous.
-   */
-  readonly subject: string;
+/**
+ * The client that sent a worker call. The gRPC or HTTP layer has already checked the client's permissions. Its subject
+ * is charged for the groups, lanes and dead-letter topics that the call creates.
+ */
+export interface WorkCaller extends Sender {
   /** Aborting this signal stops the wait for a response. The results that the worker sent may still be committed. */
   readonly signal?: AbortSignal | undefined;
   /**
@@ -31,6 +30,11 @@ export interface WorkCaller {
    * leases.
    */
   readonly heldMs?: number | undefined;
+}
+
+export function workCallerOf(sender: Sender, signal?: AbortSignal, heldMs?: number): WorkCaller {
+  const { subject, clientId, connection } = sender;
+  return { subject, clientId, connection, signal, heldMs };
 }
 
 /**

@@ -8,7 +8,7 @@ test("a partition's start is read once, and again after retention has moved it",
   const log = await ServedLog.start();
   for (let count = 0; count < 2; count++) await log.append({ value: null });
   const reads = t.mock.method(log.reader, "read").mock;
-  const lookup = { subject: "", term: log.term + 1, endMs: Infinity, turns: new Semaphore(1) };
+  const lookup = { sender: "", term: log.term + 1, endMs: Infinity, turns: new Semaphore(1) };
   const late = { ...lookup, endMs: 0 };
   for (const offset of [0, 1]) {
     await log.deleteBefore(offset);

@@ -15,7 +15,7 @@ import {
   ProglogError,
   readBatchHeader,
 } from "#base";
-import type { Semaphore } from "#base";
+import type { Semaphore, Sharer } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { processMeter } from "./memory/meter.ts";
 import { SearchSlots } from "./search/search-slots.ts";
@@ -30,7 +30,7 @@ export interface EpochOffset {
 
 /** Shared by all lookups of one request. */
 export interface EpochLookup {
-  readonly subject: string;
+  readonly sender: Sharer;
   /** The current Raft term. */
   readonly term: number;
   /** The `performance.now()` value from which nothing more is read. */
@@ -117,7 +117,7 @@ async function spanAt(
   offset: number,
   lookup: EpochLookup,
 ): Promise<Span | undefined> {
-  const { subject, turns } = lookup;
+  const { sender, turns } = lookup;
   const read = async (): Promise<Span | undefined> => {
     if (isOver(lookup)) return undefined;
     const span = await processMeter().during(baseLimits.batchBytesMax, () => readSpan(log, offset));
@@ -126,7 +126,7 @@ async function spanAt(
     return span;
   };
   try {
-    return await turns.run(async () => (isOver(lookup) ? undefined : slots.run(subject, read)));
+    return await turns.run(async () => (isOver(lookup) ? undefined : slots.run(sender, read)));
   } catch (error) {
     if (error instanceof ProglogError) return undefined;
     throw error;

@@ -1,4 +1,5 @@
 import { RoundRobinQueue } from "#base";
+import type { Sharer } from "#base";
 
 /**
  * A member of an intrusive linked list, which is in at most one list at a time. Tens of thousands of waiting streams
@@ -74,17 +75,17 @@ export class LinkedList<T extends Linked> extends Linked {
   }
 }
 
-/** A queue like `LinkedList` that serves subjects round robin. */
+/** A queue like `LinkedList` that serves senders round robin. */
 export class LinkedRoundRobin<T extends Linked> {
-  /** One list per subject. A list can be empty, because members can unlink themselves at any time. */
+  /** One list per sender. A list can be empty, because members can unlink themselves at any time. */
   readonly #lists = new RoundRobinQueue<LinkedList<T>>();
 
   /**
-   * The list to which the members of a subject are added. Do not keep a reference, because empty lists are discarded.
+   * The list to which the members of a sender are added. Do not keep a reference, because empty lists are discarded.
    */
-  of(subject: string): LinkedList<T> {
-    let list = this.#lists.lastOf(subject);
-    if (list === undefined) this.#lists.push(subject, (list = new LinkedList()));
+  of(sender: Sharer): LinkedList<T> {
+    let list = this.#lists.lastOf(sender);
+    if (list === undefined) this.#lists.push(sender, (list = new LinkedList()));
     return list;
   }
 
@@ -94,7 +95,7 @@ export class LinkedRoundRobin<T extends Linked> {
     return lists.peek()?.next as T | undefined;
   }
 
-  /** Removes the next member, and moves on to the next subject. */
+  /** Removes the next member, and moves on to the next sender. */
   shift(): T | undefined {
     const first = this.peek();
     first?.unlink();

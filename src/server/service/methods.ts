@@ -1,6 +1,6 @@
 /** Handles the admin methods for both gRPC and HTTP. */
 import { checkNotInternal, DEFAULT_TOPIC, ProglogError } from "#base";
-import type { ServerStatus } from "#base";
+import type { Sender, ServerStatus } from "#base";
 import { isLeaderMethod, METHODS, topicFieldOf } from "#api/methods";
 import type {
   ControlMethodName,
@@ -29,6 +29,7 @@ export interface ClusterControl {
     access?: CallAccess,
     /** Aborted at the caller's deadline, which stops any attempts to transfer leadership. */
     signal?: AbortSignal,
+    sender?: Sender,
   ): Promise<ControlResponse<Name>>;
 }
 
@@ -45,6 +46,7 @@ export type Handlers<Names extends ControlMethodName> = {
     request: ControlRequest<Name>,
     access: CallAccess | undefined,
     signal?: AbortSignal,
+    sender?: Sender,
   ) => ControlResponse<Name> | Promise<ControlResponse<Name>>;
 };
 
@@ -52,8 +54,8 @@ function handlersOf({ topics, status, registry }: MethodHost): Handlers<ServerMe
   return {
     GetServerStatus: () => (status ?? noCluster)(),
     GetPermissions: (request, access) => permissionsOf(access, request.topics ?? [], topics),
-    CallSchemaRegistry: (request, access, signal) =>
-      (registry ?? noCluster()).call(request, access, signal),
+    CallSchemaRegistry: (request, access, signal, sender) =>
+      (registry ?? noCluster()).call(request, access, signal, sender),
     GetTopicTotals: (request, access) => listTotals(topics, request, access),
   };
 }
@@ -68,6 +70,7 @@ export async function callMethod<Name extends ControlMethodName>(
   request: ControlRequest<Name>,
   access: CallAccess | undefined,
   signal?: AbortSignal,
+  sender?: Sender,
 ): Promise<ControlResponse<Name>> {
   const field = topicFieldOf(name);
   const names: { readonly name?: string; readonly log?: string | undefined } = request;
@@ -79,8 +82,8 @@ export async function callMethod<Name extends ControlMethodName>(
   }
   // The compiler cannot narrow `request` together with `name`.
   const response: unknown = await (isLeaderMethod(name)
-    ? (host.control ?? noCluster()).ask(name, request, access, signal)
-    : handlersOf(host)[name as ServerMethodName](request as never, access, signal));
+    ? (host.control ?? noCluster()).ask(name, request, access, signal, sender)
+    : handlersOf(host)[name as ServerMethodName](request as never, access, signal, sender));
   // The permission may have been revoked during the wait.
   if (topic !== undefined && METHODS[name].longPoll) access?.check(topic);
   return response as ControlResponse<Name>;

@@ -19,7 +19,7 @@ import {
   silentObserver,
   withFetches,
 } from "#base";
-import type { Isolation, Observer } from "#base";
+import type { Isolation, Observer, Sharer } from "#base";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -38,8 +38,7 @@ export interface TimedOffset {
 }
 
 export interface TimeSearch {
-  /** The client's name; empty if unknown. */
-  readonly subject: string;
+  readonly sender: Sharer;
   /** With `uncommitted`, the records of open and aborted transactions count too. */
   readonly isolation: Isolation;
   /**
@@ -126,7 +125,7 @@ async function firstBefore(
   };
   const stepInSlot = (): Promise<TimedOffset | undefined> =>
     slots.run(
-      search.subject,
+      search.sender,
       async () => {
         // Other searches may have read these records during the wait.
         if (!mustRead()) return undefined;
@@ -143,7 +142,7 @@ async function firstBefore(
       search.observer,
     );
   const step = (): Promise<TimedOffset | undefined> =>
-    withFetches(stepInSlot, search.subject, search.signal);
+    withFetches(stepInSlot, search.sender, search.signal);
   while (mustRead()) {
     const found = await (search.turns?.run(step) ?? step());
     if (found !== undefined) return found;
@@ -228,14 +227,14 @@ class Step {
     // Download only up to the end of the current span. If later spans were downloaded too, the search would scan their
     // records instead of skipping those spans by their timestamp bounds.
     const limit = spans.find(({ to }) => to > this.#from)?.to;
-    throw new ColdRead((subject, signal) => cold.fetch(subject, signal, limit));
+    throw new ColdRead((sender, signal) => cold.fetch(sender, signal, limit));
   }
 
   async #visitCompressed(batch: Uint8Array, search: TimeSearch): Promise<void> {
     try {
-      const small = await inflateSmallBatch(batch, search.subject);
+      const small = await inflateSmallBatch(batch, search.sender);
       if (small !== undefined) await this.#visit(batch, small.records);
-      else await largeLock.run(() => this.#visitLarge(batch, search), search.subject);
+      else await largeLock.run(() => this.#visitLarge(batch, search), search.sender);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.bytes += limits.timeStepInflatedBytesMax;
@@ -247,18 +246,15 @@ class Step {
     }
   }
 
-  #visitLarge(
-    batch: Uint8Array,
-    { subject, observer = silentObserver }: TimeSearch,
-  ): Promise<void> {
+  #visitLarge(batch: Uint8Array, { sender, observer = silentObserver }: TimeSearch): Promise<void> {
     const meter = processMeter();
     if (meter.free < meter.largeBatchBytes) {
       const message =
         "the server does not have enough memory to search a large batch by timestamp: try again";
-      throw reported(observer, limitError("read_memory", message, { notAppended: true }), subject);
+      throw reported(observer, limitError("read_memory", message, { notAppended: true }), sender);
     }
     return meter.during(meter.largeBatchBytes, async () =>
-      this.#visit(batch, (await inflateBatch(batch, undefined, subject)).records),
+      this.#visit(batch, (await inflateBatch(batch, undefined, sender)).records),
     );
   }
 

@@ -1,11 +1,10 @@
+import { principalOf, withPrincipal } from "#base";
+import type { Sharer } from "#base";
+
 /**
- * Returns the name of the queue in which a read waits for memory. Queues are served round robin, and each authenticated
- * client has its own. Anonymous clients cannot be told apart, so their reads are queued by topic. If they shared one
- * queue, a replay of one topic would delay the readers of all others.
+ * Returns the name under which a read waits for memory. For anonymous clients, the topic takes the place of the
+ * principal. A replay of one topic therefore cannot delay the readers of others, however many connections it uses.
  */
-export function readQueueOf(
-  subject: string | undefined,
-  { topicId }: { readonly topicId: number },
-): string {
-  return subject === undefined || subject === "" ? `topic ${topicId}` : subject;
+export function readQueueOf(sender: Sharer, { topicId }: { readonly topicId: number }): Sharer {
+  return principalOf(sender) === "" ? withPrincipal(sender, `topic ${topicId}`) : sender;
 }

@@ -1,4 +1,4 @@
-import type { CallSchemaRegistryRequest, CallSchemaRegistryResponse } from "#base";
+import type { CallSchemaRegistryRequest, CallSchemaRegistryResponse, Sender } from "#base";
 import type { CallAccess } from "./access/call-access.ts";
 
 /** Confluent's Schema Registry REST API. HTTP serves its routes directly, and gRPC tunnels them through one method. */
@@ -12,5 +12,6 @@ export interface RegistryControl {
     request: CallSchemaRegistryRequest,
     access: CallAccess | undefined,
     signal?: AbortSignal,
+    sender?: Sender,
   ): Promise<CallSchemaRegistryResponse>;
 }

@@ -1,4 +1,5 @@
 import { RoundRobinQueue } from "#base";
+import type { Sharer } from "#base";
 import * as limits from "./limits.ts";
 
 /**
@@ -21,8 +22,8 @@ export class ShortSteps {
   }
 
   /** Runs a step in a later turn. Clients are served round robin, and each client's steps in order. */
-  defer(subject: string, step: () => void): void {
-    this.#waiting.push(subject, step);
+  defer(sender: Sharer, step: () => void): void {
+    this.#waiting.push(sender, step);
     this.#scheduleEnd();
   }
 

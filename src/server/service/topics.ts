@@ -16,7 +16,9 @@ import type {
   RecordValidator,
   RetentionSettings,
   Room,
+  Sender,
   ServersInfo,
+  Sharer,
   TargetedBatch,
   TopicPartition,
   TopicState,
@@ -305,8 +307,7 @@ export interface PartitionReader extends TopicPartition {
 }
 
 /** Identifies the client behind a read, so that downloads from the archive can be shared round robin among clients. */
-export interface ReadCaller {
-  readonly subject: string;
+export interface ReadCaller extends Sender {
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -326,12 +327,13 @@ export function offsetsOf(log: PartitionReader, next: number = log.highWatermark
 export async function offsetsSince(
   log: PartitionReader,
   timestampMs: number,
-  { subject, signal }: ReadCaller,
+  sender: Sharer,
+  signal?: AbortSignal,
 ): Promise<Offsets> {
   const end = log.highWatermark;
   const atTimestamp = await withFetches(
     () => log.offsetAtTime(timestampMs, signal),
-    subject,
+    sender,
     signal,
   );
   const next = atTimestamp === undefined ? end : log.highWatermark;

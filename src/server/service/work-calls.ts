@@ -17,6 +17,7 @@ import type {
   Observer,
   ScheduleRequest,
   ScheduleResult,
+  Sender,
   WorkRefusal,
   WorkRequest,
   WorkResponse,
@@ -33,6 +34,7 @@ import {
   withinQuotas,
   withLeasesCharged,
 } from "./clients/work-pace.ts";
+import { workCallerOf } from "./consumer-control.ts";
 import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -83,6 +85,10 @@ export function workBudget(): ElementBudget {
     Math.min(baseLimits.workElementsMax, Math.floor(processMeter().bytesMax / OBJECT_BYTES)),
   );
   return new ElementBudget(workLimit);
+}
+
+function senderOf(client: ClientSession | undefined, access: CallAccess | undefined): Sender {
+  return client?.sender ?? { subject: access?.caller.subject ?? "" };
 }
 
 /** Whether the call is a long poll, which waits if no lease is available. */
@@ -137,19 +143,19 @@ export class WorkCalls {
         ? await failDenied(request, access)
         : { allowed: request, denied: [] };
     if (this.#stopped !== undefined) throw this.#stopped;
-    const subject = access?.caller.subject ?? "";
+    const sender = senderOf(client, access);
     if (client !== undefined && hasOutputs) chargeOutputs(client, allowed);
     const response = isPoll(request)
-      ? await this.#poll(control, allowed, call, subject)
-      : await this.#run(bytes, subject, () => {
-          const work = (sent: WorkRequest) => control.work(sent, { subject });
+      ? await this.#poll(control, allowed, call, sender)
+      : await this.#run(bytes, sender, () => {
+          const work = (sent: WorkRequest) => control.work(sent, sender);
           if (client === undefined) return work(allowed);
           return withLeasesCharged(client, allowed, withinQuotas(client, allowed), work);
         });
     try {
       return await this.#deliver(request, shownTo(access, response, denied), call);
     } catch (error) {
-      release(control, request, response, subject);
+      release(control, request, response, sender);
       throw error;
     }
   }
@@ -166,9 +172,9 @@ export class WorkCalls {
     for (const { record } of request.changes) objects += 2 + (record?.headers?.length ?? 0);
     const bytes = objects * OBJECT_BYTES;
     holding?.hold(bytes);
-    const subject = access?.caller.subject ?? "";
-    return this.#run(bytes, subject, () =>
-      control.schedule(request, { subject, signal: signal() }),
+    const sender = senderOf(client, access);
+    return this.#run(bytes, sender, () =>
+      control.schedule(request, workCallerOf(sender, signal())),
     );
   }
 
@@ -177,13 +183,13 @@ export class WorkCalls {
    * limit: it stops counting a request when the connection closes, but `WorkControl` keeps the request in memory until
    * it finishes.
    */
-  async #run<T>(bytes: number, subject: string, run: () => Promise<T>): Promise<T> {
+  async #run<T>(bytes: number, sender: Sender, run: () => Promise<T>): Promise<T> {
     if (this.#runningBytes + bytes > this.#meter.bytesMax) {
       const message = "the server does not have enough memory for the request: retry it later";
       throw reported(
         this.#observer,
         limitError("call_memory", message, { notAppended: true }),
-        subject,
+        sender,
       );
     }
     this.#runningBytes += bytes;
@@ -213,7 +219,7 @@ export class WorkCalls {
     control: WorkControl,
     request: WorkRequest,
     { access, signal, client }: WorkCall<unknown>,
-    subject: string,
+    sender: Sender,
   ): Promise<WorkResponse> {
     const disconnected = signal();
     disconnected.throwIfAborted();
@@ -227,7 +233,7 @@ export class WorkCalls {
         allowed = await awaitQuotas(client, request, poll.signal);
         poll.signal.throwIfAborted();
       }
-      const work = (sent: WorkRequest) => control.work(sent, { subject, signal: poll.signal });
+      const work = (sent: WorkRequest) => control.work(sent, workCallerOf(sender, poll.signal));
       const response = await (client
         ? withLeasesCharged(client, request, allowed, work)
         : work(allowed));
@@ -255,7 +261,7 @@ export class WorkCalls {
     };
     const bytes = recordBytesOf(response);
     if (responseSlots === undefined || bytes <= limits.responseBytesMin) return make();
-    this.#checkMemory(bytes, access?.caller.subject);
+    this.#checkMemory(bytes, senderOf(call.client, access));
     // Charge the leased records to the call, because they occupy memory while the response waits for a slot.
     holding?.hold(bytes);
     return responseSlots.run(signal, () => {
@@ -271,13 +277,13 @@ export class WorkCalls {
    * One response per `workResponsePatienceMs` is allowed anyway. The meter closes connections only when the limit is
    * exceeded. If every response were rejected, stalled connections could keep memory use just below the limit forever.
    */
-  #checkMemory(bytes: number, subject: string | undefined): void {
+  #checkMemory(bytes: number, sender: Sender): void {
     const nowMs = this.#clock.monotonic();
     const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workResponsePatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
       const message =
         "the server does not have enough memory for the leased records: retry the call";
-      throw reported(this.#observer, limitError("read_memory", message), subject);
+      throw reported(this.#observer, limitError("read_memory", message), sender);
     }
     this.#largeResponseAtMs = nowMs;
   }
@@ -342,7 +348,7 @@ function release(
   control: WorkControl,
   request: WorkRequest,
   { leases, topicEpoch }: WorkResponse,
-  subject: string,
+  sender: Sender,
 ): void {
   if (request.requestId !== "" || leases.length === 0) return;
   const results = leases.map(({ lease, records }): WorkResult => {
@@ -350,7 +356,7 @@ function release(
   });
   const onlyResults = { topicEpoch, results, maxLeases: 0, runRecords: 0, waitMs: 0 };
   // A failure can be ignored, because the leases then expire on their own.
-  control.work(Object.assign({}, request, onlyResults), { subject }).catch(failureOf);
+  control.work(Object.assign({}, request, onlyResults), sender).catch(failureOf);
 }
 
 /**

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BATCH_CODEC, claimedInflatedBytes, Semaphore, unsupportedCompression } from "#base";
-import type { InflateInChunksOptions } from "#base";
+import type { InflateInChunksOptions, Sharer } from "#base";
 import { gunzipInPool, gunzipNow } from "./gzip.ts";
 import * as limits from "./limits.ts";
 import { LzOutput } from "./lz-output.ts";
@@ -22,7 +22,7 @@ const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
 const SHORT_RESULT_BYTES_MAX = 256 * 1024;
 
 let zstd:
-  | { inflateZstd(block: Uint8Array, bytesMax: number, subject?: string): Promise<Uint8Array> }
+  | { inflateZstd(block: Uint8Array, bytesMax: number, sender?: Sharer): Promise<Uint8Array> }
   | undefined;
 
 const LZ_DECODERS: ReadonlyMap<number, LzDecoder> = new Map([
@@ -56,16 +56,16 @@ export function inflateBounded(
  */
 export async function inflateInChunks(
   block: Uint8Array,
-  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInChunksOptions,
+  { bytesMax, take, codec = BATCH_CODEC.gzip, sender }: InflateInChunksOptions,
 ): Promise<void> {
   await slots.run(async () => {
     if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
-    const whole = await decode(block, bytesMax, codec, subject);
+    const whole = await decode(block, bytesMax, codec, sender);
     for (let at = 0; at < whole.length; at += limits.inflatedChunkBytes) {
       if (at > 0) await nextTurn();
       take(whole.subarray(at, at + limits.inflatedChunkBytes));
     }
-  }, subject);
+  }, sender);
 }
 
 /** Like `inflateInChunks`, but returns the result as one array. */
@@ -73,7 +73,7 @@ export async function inflateWhole(
   block: Uint8Array,
   bytesMax: number,
   codec: number = BATCH_CODEC.gzip,
-  subject?: string,
+  sender?: Sharer,
 ): Promise<Uint8Array> {
   const claimedBytes = codec === BATCH_CODEC.gzip ? claimedInflatedBytes(block) : 0;
   if (block.length <= SHORT_BLOCK_BYTES_MAX && claimedBytes <= SHORT_RESULT_BYTES_MAX) {
@@ -87,18 +87,18 @@ export async function inflateWhole(
       // really invalid, the retry throws too.
     }
   }
-  return slots.run(() => decode(block, bytesMax, codec, subject), subject);
+  return slots.run(() => decode(block, bytesMax, codec, sender), sender);
 }
 
 async function decode(
   block: Uint8Array,
   bytesMax: number,
   codec: number,
-  subject?: string,
+  sender?: Sharer,
 ): Promise<Uint8Array> {
   if (codec === BATCH_CODEC.zstd) {
     zstd ??= await import("./zstd.ts");
-    return zstd.inflateZstd(block, bytesMax, subject);
+    return zstd.inflateZstd(block, bytesMax, sender);
   }
   const output = new LzOutput(bytesMax);
   if (codec === BATCH_CODEC.gzip) {

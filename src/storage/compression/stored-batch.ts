@@ -12,6 +12,7 @@ import {
   ProglogError,
   RecordCursor,
 } from "#base";
+import type { Sharer } from "#base";
 import { inflateWhole } from "./inflate.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -40,11 +41,11 @@ export interface InflatedBatch {
 export async function inflateBatch(
   batch: Uint8Array,
   bytesMax: number = baseLimits.readableBatchBytesMax,
-  subject?: string,
+  sender?: Sharer,
 ): Promise<InflatedBatch> {
   try {
     const block = batch.subarray(BATCH_OVERHEAD_BYTES);
-    const records = await inflateWhole(block, bytesMax, batchCodec(batch), subject);
+    const records = await inflateWhole(block, bytesMax, batchCodec(batch), sender);
     const cursor = cursorIn(batch, records);
     let hasOversizedRecord = false;
     for (let pauseAt = records.length - limits.inflatedChunkBytes; cursor.next();) {
@@ -62,10 +63,10 @@ export async function inflateBatch(
 /** Like `inflateBatch`, but returns undefined if the decompressed size exceeds `baseLimits.smallInflatedBytesMax`. */
 export async function inflateSmallBatch(
   batch: Uint8Array,
-  subject?: string,
+  sender?: Sharer,
 ): Promise<InflatedBatch | undefined> {
   try {
-    return await inflateBatch(batch, baseLimits.smallInflatedBytesMax, subject);
+    return await inflateBatch(batch, baseLimits.smallInflatedBytesMax, sender);
   } catch (caught) {
     if (isUnreadable(caught) && caught.code === "BATCH_TOO_LARGE") return undefined;
     throw caught;

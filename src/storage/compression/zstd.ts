@@ -8,6 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Worker } from "node:worker_threads";
 import type { ZSTDDecoder } from "zstddec";
 import { assert, concatBytes, Semaphore } from "#base";
+import type { Sharer } from "#base";
 import { startThread } from "#threads";
 import { damaged, tooLarge } from "./failures.ts";
 import * as limits from "./limits.ts";
@@ -57,7 +58,7 @@ let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefine
 export async function inflateZstd(
   block: Uint8Array,
   bytesMax: number,
-  subject?: string,
+  sender?: Sharer,
 ): Promise<Uint8Array> {
   const size = measureZstdFrames(block);
   if (size.bytesMin > bytesMax) throw tooLarge(bytesMax);
@@ -70,7 +71,7 @@ export async function inflateZstd(
     content = decoder.decode(frames, Math.min(capacityBytes, limits.zstdInlineBytesMax) + 1);
   }
   if (content.length === 0 && capacityBytes > limits.zstdInlineBytesMax) {
-    content = await workerLock.run(() => decodeInWorker(frames, capacityBytes + 1), subject);
+    content = await workerLock.run(() => decodeInWorker(frames, capacityBytes + 1), sender);
   }
   if (content.length > 0) return content.subarray(0, -1);
   // The decoder does not report why it failed, so frames that may exceed the limit count as too large.

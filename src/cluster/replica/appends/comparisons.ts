@@ -10,7 +10,7 @@ import {
   readBatchHeader,
   Semaphore,
 } from "#base";
-import type { Clock, InflateInChunks } from "#base";
+import type { Clock, InflateInChunks, Sharer } from "#base";
 import type { Log, PartitionReads } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -94,7 +94,7 @@ export class Comparisons {
       // Await the disk read and the comparison separately. A read that outlasts the timeout then has no reference to
       // the retried batch, and does not keep it in memory.
       const original =
-        cached ?? (await Promise.race([limit, this.#originals.read(location, proposal.subject)]));
+        cached ?? (await Promise.race([limit, this.#originals.read(location, proposal.sender)]));
       const comparison = this.#haveSameRecords(original, batchOf(proposal.content), late.signal);
       outcome = (await Promise.race([limit, comparison])) ? "same" : "other";
     } catch (caught) {
@@ -196,12 +196,12 @@ class Originals {
   }
 
   /** Reads the batch from disk. Rejects with the errors of `LogRecords.readBatches`. */
-  read(location: Location, subject: string | undefined): Promise<Uint8Array> {
+  read(location: Location, sender: Sharer | undefined): Promise<Uint8Array> {
     const key = keyOf(location);
     const known = this.#reading.get(key);
     if (known !== undefined) return known;
     const reading = this.#readSlots
-      .run(() => this.#readNow(location), subject)
+      .run(() => this.#readNow(location), sender)
       .finally(() => this.#reading.delete(key));
     this.#reading.set(key, reading);
     return reading;

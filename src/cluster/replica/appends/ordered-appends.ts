@@ -20,6 +20,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notAppended } from "./checks.ts";
 import type { UncheckedBatch } from "./checks.ts";
+import { senderOf } from "./pending-appends.ts";
 import { proposalBytes } from "./proposals.ts";
 import type { Content } from "./proposals.ts";
 
@@ -177,8 +178,8 @@ export class OrderedAppends {
       if (waiting.rejection !== undefined) throw waiting.rejection;
       check.add(chunk);
     };
-    const subject = waiting.options.origin?.subject;
-    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, subject });
+    const sender = senderOf(waiting.options.origin);
+    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, sender });
     check.end();
     correctNewestTime(batch, header, newestMs);
   }

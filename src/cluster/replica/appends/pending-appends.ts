@@ -1,22 +1,19 @@
 /** What the leader's queue of proposals and a follower's queue of forwarded appends have in common. */
-import { SenderShares } from "#base";
+import { Shares, UNNAMED_SENDER } from "#base";
 import type { AppendOrigin, Sender } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-/** The sender of the appends that a program makes in the server's own process. */
-const THIS_PROCESS: Sender = { subject: "" };
-
 /** Copies the names, because an origin may compute them anew each time, and they must stay the same while queued. */
 export function senderOf(origin: AppendOrigin | undefined): Sender {
-  if (origin === undefined) return THIS_PROCESS;
+  if (origin === undefined) return UNNAMED_SENDER;
   const { subject, clientId, connection } = origin;
   return { subject, clientId, connection };
 }
 
 /** Limits the appends that await a response, and gives each principal, client id and connection a share. */
 export class PendingAppends {
-  readonly #bytes = new SenderShares(baseLimits.proposalsBytesMax);
+  readonly #bytes = new Shares(baseLimits.proposalsBytesMax, undefined, { isStrict: true });
 
   admits(sender: Sender, bytes: number): boolean {
     return bytes <= this.#bytes.roomFor(sender);

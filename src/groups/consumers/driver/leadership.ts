@@ -87,10 +87,9 @@ export class Leadership {
 
   submit(call: Call): void {
     if (this.#ended !== undefined) throw this.#ended;
-    const { subject } = call.caller;
-    if (!this.#backlog.calls.hasCapacityFor(subject, limits.queuedCallsMax)) {
+    if (!this.#backlog.shares.admits(call.caller, 1)) {
       const full = limitError("consumer_calls", "too many worker calls are queued: try again");
-      throw reported(this.#options.deps.observer, full, subject);
+      throw reported(this.#options.deps.observer, full, call.caller);
     }
     this.#backlog.push(call);
     this.#requestRound();

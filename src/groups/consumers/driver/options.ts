@@ -1,4 +1,4 @@
-import type { Clock, Observer, Random, Room, TopicSettings } from "#base";
+import type { Clock, Observer, Random, Room, Sharer, TopicSettings } from "#base";
 import type { LaneLimits } from "#groups/consumers/core";
 import type { Meter, Topics } from "#server/service";
 import type { delays } from "./limits.ts";
@@ -7,7 +7,7 @@ import type { delays } from "./limits.ts";
 export type InflateBatch = (
   batch: Uint8Array,
   bytesMax: number,
-  subject: string,
+  sender: Sharer,
 ) => Promise<{ readonly records: Uint8Array }>;
 
 /**

@@ -75,12 +75,13 @@ export class Polls {
     if (waiting === undefined) return;
     this.#deadlines.set(call, untilMs);
     if (waiting.onAbort !== undefined) return;
-    const { subject, signal } = call.caller;
-    if (!this.shares.admits(subject, 1)) {
-      this.fail(call, reported(observer, tooManyPolls(), subject));
+    const { caller } = call;
+    const { signal } = caller;
+    if (!this.shares.admits(caller, 1)) {
+      this.fail(call, reported(observer, tooManyPolls(), caller));
       return;
     }
-    this.shares.add(subject, 1);
+    this.shares.add(caller, 1);
     waiting.onAbort = () => this.fail(call, ProglogError.from(signal?.reason, "CANCELLED"));
     if (signal?.aborted === true) waiting.onAbort();
     else signal?.addEventListener("abort", waiting.onAbort);
@@ -107,7 +108,7 @@ export class Polls {
     if (polls?.calls.size === 0) this.#byGroup.delete(waiting.group);
     this.#deadlines.delete(call);
     if (waiting.onAbort === undefined) return;
-    this.shares.add(call.caller.subject, -1);
+    this.shares.add(call.caller, -1);
     call.caller.signal?.removeEventListener("abort", waiting.onAbort);
   }
 

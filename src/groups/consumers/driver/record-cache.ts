@@ -8,6 +8,7 @@ import {
   sleep,
   withFetches,
 } from "#base";
+import type { Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import { isUnreadable } from "#storage/compression";
 import { isOutdated } from "#server/service";
@@ -81,7 +82,7 @@ export class RecordCache {
   }
 
   /**
-   * Reads the chunk containing `offset` into the cache. Errors from reading or decompressing are passed on. `subject`
+   * Reads the chunk containing `offset` into the cache. Errors from reading or decompressing are passed on. `sender`
    * and `group` identify the client and the consumer group for fair queueing. `group` can be any object that is the
    * same for all partitions of a group.
    */
@@ -89,7 +90,7 @@ export class RecordCache {
     log: PartitionReader,
     offset: number,
     readBytes: number,
-    subject: string,
+    sender: Sharer,
     group: object = log,
   ): Promise<void> {
     const own = this.#groupSlots.get(group) ?? {
@@ -98,13 +99,13 @@ export class RecordCache {
     };
     this.#groupSlots.set(group, own);
     const small = (): Promise<"large" | "done"> =>
-      this.#reads.run(() => this.#loadSmall(log, offset, readBytes, subject), subject);
-    if ((await withFetches(() => own.reads.run(small), subject)) === "done") return;
+      this.#reads.run(() => this.#loadSmall(log, offset, readBytes, sender), sender);
+    if ((await withFetches(() => own.reads.run(small), sender)) === "done") return;
     const large = (): Promise<void> =>
-      this.#largeLock.run(() => this.#loadLarge(log, offset, subject), subject);
+      this.#largeLock.run(() => this.#loadLarge(log, offset, sender), sender);
     // Acquire the group's lock first, and fetch from the archive afterwards. A fetched batch is cached only briefly. In
     // the opposite order, the batch could be evicted while this read is still waiting for the lock.
-    await own.largeLock.run(() => withFetches(large, subject));
+    await own.largeLock.run(() => withFetches(large, sender));
   }
 
   /**
@@ -115,19 +116,19 @@ export class RecordCache {
     log: PartitionReader,
     offset: number,
     readBytes: number,
-    subject: string,
+    sender: Sharer,
   ): Promise<"large" | "done"> {
     if (!this.#lacks(log, offset)) return "done";
     const { erasures } = log;
     const batches = await readFrom(log, offset, readBytes);
-    const opened = await this.#openSmall(batches, readBytes, subject);
+    const opened = await this.#openSmall(batches, readBytes, sender);
     if (opened.length === 0) return "large";
     const chunks = await this.#parse(log, opened, offset);
     if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
     return "done";
   }
 
-  async #loadLarge(log: PartitionReader, offset: number, subject: string): Promise<void> {
+  async #loadLarge(log: PartitionReader, offset: number, sender: Sharer): Promise<void> {
     const { meter, clock, inflate } = this.#deps;
     const bytes = meter.largeBatchBytes;
     const untilMs = clock.monotonic() + serviceLimits.largeBatchPatienceMs;
@@ -141,7 +142,7 @@ export class RecordCache {
       // The batch may no longer be compressed, because compaction or an erasure may have rewritten it since the first
       // read.
       const inflated = isCompressed(batch)
-        ? await inflate(batch, baseLimits.readableBatchBytesMax, subject)
+        ? await inflate(batch, baseLimits.readableBatchBytesMax, sender)
         : undefined;
       return this.#parse(log, [{ batch, records: inflated?.records }], offset);
     });
@@ -164,14 +165,14 @@ export class RecordCache {
   async #openSmall(
     batches: readonly Uint8Array[],
     readBytes: number,
-    subject: string,
+    sender: Sharer,
   ): Promise<OpenedBatch[]> {
     const opened: OpenedBatch[] = [];
     let bytes = 0;
     for (const batch of batches) {
       try {
         const inflated = isCompressed(batch)
-          ? await this.#deps.inflate(batch, baseLimits.smallInflatedBytesMax, subject)
+          ? await this.#deps.inflate(batch, baseLimits.smallInflatedBytesMax, sender)
           : undefined;
         opened.push({ batch, records: inflated?.records });
         bytes += (inflated?.records ?? batch).length;

@@ -6,6 +6,7 @@ import {
   rejected,
   reported,
   RoundRobinQueue,
+  Shares,
   UsageBySubject,
 } from "#base";
 import type { WorkOutput, WorkResult } from "#base";
@@ -32,10 +33,11 @@ import { originOfLetter } from "./dead-letter.ts";
 
 /**
  * The worker calls and the groups that are waiting to be processed by a `ConsumerRound`. Both queues serve
- * authenticated clients round robin, and keep their place in the rotation from one round to the next.
+ * clients round robin, and keep their place in the rotation from one round to the next.
  */
 export class Backlog {
   readonly calls: RoundRobinQueue<Call> = new RoundRobinQueue();
+  readonly shares: Shares = new Shares(limits.queuedCallsMax);
   /** The number of queued calls for each group, by `keyOf`. */
   readonly #counts = new UsageBySubject();
   /** The groups that have work and are waiting to be served. `queued` holds the same groups, to prevent duplicates. */
@@ -53,12 +55,14 @@ export class Backlog {
   areDelaysFirst = false;
 
   push(call: Call): void {
-    this.calls.push(call.caller.subject, call);
+    this.calls.push(call.caller, call);
+    this.shares.add(call.caller, 1);
     this.#counts.add(keyOf(call.request.topic, call.request.group), 1);
   }
 
   shift(cost: number): void {
-    const { request } = this.calls.shift(cost) as Call;
+    const { request, caller } = this.calls.shift(cost) as Call;
+    this.shares.add(caller, -1);
     this.#counts.add(keyOf(request.topic, request.group), -1);
   }
 

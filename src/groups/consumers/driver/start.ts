@@ -17,7 +17,7 @@ export async function cursorsOf(
   if ("getTime" in from) {
     const cursors: number[] = [];
     for (const log of logs) {
-      const { atTimestamp, next } = await offsetsSince(log, from.getTime(), caller);
+      const { atTimestamp, next } = await offsetsSince(log, from.getTime(), caller, caller.signal);
       cursors.push(atTimestamp ?? next);
     }
     return cursors;

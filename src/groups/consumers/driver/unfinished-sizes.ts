@@ -89,7 +89,7 @@ export class UnfinishedSizes {
 
   async #read(source: Source, log: PartitionReader, offsets: number[]): Promise<void> {
     const { clock, topics } = this.#deps;
-    const options = { readBytes: limits.headReadBytes, subject: source.group.owner };
+    const options = { readBytes: limits.headReadBytes, sender: source.group.owner };
     let pauseMs = 0;
     this.#readAtMs = Infinity;
     for (const offset of offsets.sort((a, b) => a - b)) {

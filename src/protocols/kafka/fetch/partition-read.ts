@@ -10,7 +10,7 @@ import {
   skipsErased,
   splitBatches,
 } from "#base";
-import type { Isolation } from "#base";
+import type { Isolation, Sharer } from "#base";
 import { failureOf, isOutdated } from "#server/service";
 import type { KafkaClientTraits, PartitionReader, Topics } from "#server/service";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
@@ -358,10 +358,10 @@ export class PartitionRead {
    * Waits until the next batches have been downloaded from the archive. A failed download sets `archiveErrorCode`
    * instead of rejecting the promise.
    */
-  async fetchCold(subject: string, signal: AbortSignal): Promise<void> {
+  async fetchCold(sender: Sharer, signal: AbortSignal): Promise<void> {
     if (!needsFetch(this.cold, this.#fetches++)) return;
     try {
-      await this.cold.fetch(subject, signal);
+      await this.cold.fetch(sender, signal);
       this.cold = undefined;
     } catch (caught) {
       const error = failureOf(caught);

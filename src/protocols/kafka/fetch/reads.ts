@@ -105,13 +105,13 @@ export class FetchReads {
    * partitions adds a `PartitionRead` for that partition too.
    */
   async open(): Promise<void> {
-    const { connection, services, subject } = this.#call;
+    const { connection, services, sender } = this.#call;
     const watched = this.#watched;
     connection.fetchSession.revalidate(this.#conditions);
     // If allowed calls are audited, mark all partitions as pending. Idle partitions skip the permission check, so their
     // topics would otherwise be missing from the audit log for this request.
     if (services.gate?.auditsAll === true) watched.invalidate();
-    const pacer = new Pacer(subject);
+    const pacer = new Pacer(sender);
     // A full fetch is served in the order of the request (KIP-74).
     for (const { partitions } of this.#listing ?? []) {
       for (const partition of partitions) {
@@ -211,7 +211,7 @@ export class FetchReads {
     if (turn !== undefined) await turn;
     this.#isFull = this.#quota.bytesMax === 0;
     const endMs = performance.now() + limits.kafkaFetchReadsMs;
-    const pacer = new Pacer(this.#call.subject);
+    const pacer = new Pacer(this.#call.sender);
     let at = 0;
     let plannedEnd = 0;
     const beforeDiskRead = (): void => {
@@ -285,7 +285,7 @@ export class FetchReads {
     this.#droppedBytes += read.skippedBytes;
     if (read.cold !== undefined) {
       this.#fetching ??= new AbortController();
-      void read.fetchCold(this.#call.subject, this.#fetching.signal).then(() => this.#wake?.());
+      void read.fetchCold(this.#call.sender, this.#fetching.signal).then(() => this.#wake?.());
     }
     const [first] = batches;
     if (first === undefined) return 0;
@@ -377,7 +377,7 @@ export class FetchReads {
     this.#readAhead();
     // The loop below yields to the event loop. A commit that arrives meanwhile is not missed: its partition stays
     // pending, so the next fetch reads the new records.
-    const pacer = new Pacer(this.#call.subject);
+    const pacer = new Pacer(this.#call.sender);
     const responses: TopicResponse[] = [];
     for (const entry of listing ?? byTopic(watched.pending)) {
       const { topic, topicId } = entry.topic;

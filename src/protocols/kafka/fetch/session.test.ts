@@ -22,7 +22,7 @@ function connect(t: TestContext, memory = newMemory()) {
     const request = { sessionEpoch: 0, topics, forgottenTopicsData: [], ...fields };
     const result = await session.begin(request as unknown as FetchRequest, {
       version: 12,
-      subject,
+      sender: subject,
     });
     session.end();
     return typeof result === "number"

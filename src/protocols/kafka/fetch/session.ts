@@ -8,6 +8,7 @@
  */
 import { randomInt } from "node:crypto";
 import { assert, onAbort } from "#base";
+import type { Sharer } from "#base";
 import type { Account, PartitionReader } from "#server/service";
 import type { RequestOf } from "../api.ts";
 import { KAFKA_ERROR } from "../errors.ts";
@@ -36,7 +37,7 @@ interface FetchCall {
    * The authenticated client's name. The connection's memory `Account` cannot supply it, because the account still has
    * the old name immediately after a login.
    */
-  readonly subject: string;
+  readonly sender: Sharer;
 }
 
 /** The partitions of one request. */
@@ -75,7 +76,7 @@ export class FetchSession {
   #conditions: FetchConditions | undefined;
   #id = NO_SESSION_ID;
   #nextEpoch = INITIAL_EPOCH;
-  #subject = "";
+  #sender: Sharer = "";
   #reservedBytes = 0;
   #isFetching = false;
   /** Whether to keep the watched partitions for the next fetch, instead of discarding them when this fetch ends. */
@@ -90,8 +91,8 @@ export class FetchSession {
     onAbort(ending, () => this.evict());
   }
 
-  get subject(): string {
-    return this.#subject;
+  get sender(): Sharer {
+    return this.#sender;
   }
 
   get reservedBytes(): number {
@@ -107,12 +108,12 @@ export class FetchSession {
    * Updates the session with a Fetch request, and returns the partitions to fetch. If the request does not match the
    * session, returns a Kafka error code instead. Call `end` in either case.
    */
-  async begin(request: Request, { version, subject }: FetchCall): Promise<FetchContext | number> {
+  async begin(request: Request, { version, sender }: FetchCall): Promise<FetchContext | number> {
     assert(!this.#isFetching, "a connection runs one fetch at a time");
     this.#isFetching = true;
     this.#memory.idleSessions.delete(this);
-    if (this.#subject !== subject) this.#clear();
-    this.#subject = subject;
+    if (this.#sender !== sender) this.#clear();
+    this.#sender = sender;
     const usesTopicIds = version >= TOPIC_IDS_SINCE;
     const isFull = request.sessionEpoch === INITIAL_EPOCH || request.sessionEpoch === FINAL_EPOCH;
     return await (isFull
@@ -153,7 +154,7 @@ export class FetchSession {
 
   async #beginFull(request: Request, usesTopicIds: boolean): Promise<FetchContext> {
     if (this.#watched?.usesTopicIds !== usesTopicIds) this.#clear();
-    const watched = (this.#watched ??= new WatchedPartitions(usesTopicIds, this.#subject));
+    const watched = (this.#watched ??= new WatchedPartitions(usesTopicIds, this.#sender));
     const listing = await watched.replace(request);
     // Keeping the partitions for the next fetch requires session memory. If that cannot be reserved, this fetch still
     // runs: its own allocation accounts for the partitions, and `end` discards them.
@@ -185,9 +186,9 @@ export class FetchSession {
   #tryToReserve(bytes: number): boolean {
     const change = bytes - this.#reservedBytes;
     if (change === 0) return true;
-    if (change > 0 && !this.#memory.makeSpaceForSession(this.#subject, change)) return false;
+    if (change > 0 && !this.#memory.makeSpaceForSession(this.#sender, change)) return false;
     this.#reservedBytes = bytes;
-    this.#memory.sessions.add(this.#subject, change);
+    this.#memory.sessions.add(this.#sender, change);
     this.#account.hold(change);
     return true;
   }

@@ -7,6 +7,7 @@
  * fetch that has looked at it makes it idle again.
  */
 import { DEFAULT_TOPIC_ID } from "#base";
+import type { Sharer } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import * as limits from "../limits.ts";
@@ -55,7 +56,7 @@ export type Listing = readonly ListedTopic[];
 
 export class WatchedPartitions {
   readonly usesTopicIds: boolean;
-  readonly #subject: string;
+  readonly #sender: Sharer;
   readonly #topics = new Map<string, WatchedTopic>();
   /** A full fetch may list a partition several times, and gets a response for each. */
   readonly #duplicates: WatchedPartition[] = [];
@@ -68,9 +69,9 @@ export class WatchedPartitions {
   /** Set by the running fetch. Called after each commit to a partition. */
   onCommit: ((partition: WatchedPartition) => void) | undefined;
 
-  constructor(usesTopicIds: boolean, subject: string) {
+  constructor(usesTopicIds: boolean, sender: Sharer) {
     this.usesTopicIds = usesTopicIds;
-    this.#subject = subject;
+    this.#sender = sender;
   }
 
   /** The partitions that the next fetch must check for records or errors, longest-waiting first. */
@@ -92,7 +93,7 @@ export class WatchedPartitions {
 
   /** Applies a full fetch: keeps the partitions that it lists, and forgets all others. */
   async replace({ topics }: Request): Promise<Listing> {
-    const pacer = new Pacer(this.#subject);
+    const pacer = new Pacer(this.#sender);
     const fetchNumber = ++this.#fullFetches;
     const listing: ListedTopic[] = [];
     let listedCount = 0;
@@ -130,7 +131,7 @@ export class WatchedPartitions {
    * `forgottenTopicsData`. As in Kafka, a partition that appears in both is removed.
    */
   async update({ topics, forgottenTopicsData }: Request): Promise<void> {
-    const pacer = new Pacer(this.#subject);
+    const pacer = new Pacer(this.#sender);
     for (const requested of topics) {
       if (pacer.isDue()) await pacer.pause();
       const topic = this.#topicFor(requested);

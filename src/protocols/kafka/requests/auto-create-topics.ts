@@ -66,11 +66,11 @@ async function create(name: string, call: KafkaCall): Promise<void> {
     // Create all partitions in one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
     const request = { name, partitions, settings };
     await control
-      .ask("CreateTopic", { ...request, creator: call.subject })
+      .ask("CreateTopic", { ...request, creator: call.subject }, undefined, undefined, call.sender)
       .catch((error: unknown) => {
         // Retry without `creator`, because a 0.2.0 leader does not count topics per creator.
         if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
-        return control.ask("CreateTopic", request, call.access());
+        return control.ask("CreateTopic", request, call.access(), undefined, call.sender);
       });
   } catch (caught) {
     const error = ProglogError.from(caught);

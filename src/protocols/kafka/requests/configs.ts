@@ -318,7 +318,13 @@ async function alterEach<Asked extends Resource>(
     const { control, newTopics, observer } = call.services;
     const retention = retentionChange(changed, present, newTopics.settings);
     const all = settingsForLog({ ...settings, ...retention.settings });
-    await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
+    await control.ask(
+      "SetTopic",
+      { name, partitions: 0, settings: all },
+      call.access(),
+      undefined,
+      call.sender,
+    );
     for (const setting of retention.kept) {
       const reason = `a client reset ${setting} on "${name}", but the server's default was not applied because it would delete more records: to apply the default, set its value explicitly`;
       observer.log("warn", "kafka.retention-kept", { topic: name, reason });

@@ -40,7 +40,13 @@ export async function deleteTopics(
     // For a deletion by id, also send the topic's internal id (`topicEpoch`). If the topic is deleted and recreated
     // before the leader handles the request, the name alone would select the new topic.
     const topicEpoch = topic.name === null ? call.topics.named(name)?.id : undefined;
-    await call.services.control.ask("DeleteTopic", { name, topicEpoch }, call.access());
+    await call.services.control.ask(
+      "DeleteTopic",
+      { name, topicEpoch },
+      call.access(),
+      undefined,
+      call.sender,
+    );
     return { deleted: { name, topicId } };
   });
   await call.catchUp();

@@ -130,7 +130,7 @@ async function matching<Row extends { readonly transactionalId: string }>(
 ): Promise<Row[] | undefined> {
   if (text === "") return rows;
   // Compiling the pattern is slow, so it gets its own event loop turn.
-  await ownTurn(call.subject);
+  await ownTurn(call.sender);
   try {
     const pattern = await compileNamePattern(text);
     return await pattern.filter(rows, ({ transactionalId }) => transactionalId);

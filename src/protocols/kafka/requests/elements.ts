@@ -32,7 +32,7 @@ export function checkElementCount<List>(
  * `perTurn`. Each chunk starts in a new event loop turn, after the previous chunk has finished.
  */
 export async function mapElements<Element, Result>(
-  call: Pick<KafkaCall, "subject">,
+  call: Pick<KafkaCall, "sender">,
   elements: Iterable<Element>,
   resultOf: (element: Element) => Result | Promise<Result>,
   perTurn: number = limits.kafkaElementsPerTurn,
@@ -43,7 +43,7 @@ export async function mapElements<Element, Result>(
     if (begun.length === perTurn) {
       results.push(...(await settled(begun)));
       begun = [];
-      await ownTurn(call.subject);
+      await ownTurn(call.sender);
     }
     begun.push(resultOf(element));
   }
@@ -58,12 +58,12 @@ function settled<Result>(begun: (Result | Promise<Result>)[]): Result[] | Promis
 
 /** Sums a number over the elements, and yields to the event loop as often as `mapElements`. */
 export async function sumEach<Element>(
-  call: Pick<KafkaCall, "subject">,
+  call: Pick<KafkaCall, "sender">,
   elements: Iterable<Element>,
   numberOf: (element: Element) => number,
 ): Promise<number> {
   let sum = 0;
-  const pacer = new Pacer(call.subject);
+  const pacer = new Pacer(call.sender);
   for (const element of elements) {
     if (pacer.isDue()) await pacer.pause();
     sum += numberOf(element);
@@ -77,7 +77,7 @@ interface Partitioned {
 
 /** Like `mapElements`, for all partitions of several topics. */
 export async function mapPartitions<Topic extends Partitioned, Result>(
-  call: Pick<KafkaCall, "subject">,
+  call: Pick<KafkaCall, "sender">,
   topics: readonly Topic[],
   resultOf: (partition: Topic["partitions"][number], topic: Topic) => Result | Promise<Result>,
 ): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Result[] })[]> {

@@ -354,7 +354,7 @@ async function fetched(
   call: KafkaCall,
   groups: readonly ReadableGroup[],
 ): Promise<FetchedTopics[]> {
-  const pacer = new Pacer(call.subject);
+  const pacer = new Pacer(call.sender);
   const all: FetchedTopic[] = [];
   const counts: number[] = [];
   for (const { offsets, topics, pending } of groups) {

@@ -83,7 +83,7 @@ export async function consumerGroupDescribe(
   const rejection = rejectionOf(call);
   const { modern } = call.coordinator;
   const groups = await mapElements(call, new Set(groupIds), async (groupId): Promise<Described> => {
-    if (modern.modernBytesOf(groupId) > limits.kafkaLargeGroupBytes) await ownTurn(call.subject);
+    if (modern.modernBytesOf(groupId) > limits.kafkaLargeGroupBytes) await ownTurn(call.sender);
     const errorCode = rejection === GROUP_ERROR.none ? await errorAbout(groupId, call) : rejection;
     if (errorCode !== GROUP_ERROR.none) return { errorCode, groupId };
     const group = modern.describeModern(groupId);

@@ -61,7 +61,7 @@ export async function listOffsets(
 ): Promise<ResponseOf<typeof LIST_OFFSETS>> {
   const access = call.access();
   const search = {
-    subject: call.subject,
+    sender: call.sender,
     observer: call.services.observer,
     isolation: isolationOf(isolationLevel),
     endMs: performance.now() + serviceLimits.kafkaSearchMs,
@@ -141,7 +141,7 @@ export async function offsetForLeaderEpoch(
   return { topics: responses };
 }
 
-function epochLookup({ subject, topics, ending }: KafkaCall, ms: number): EpochLookup {
+function epochLookup({ sender, topics, ending }: KafkaCall, ms: number): EpochLookup {
   const endMs = performance.now() + ms;
-  return { subject, term: topics.term, endMs, signal: ending, turns: new Semaphore(1) };
+  return { sender, term: topics.term, endMs, signal: ending, turns: new Semaphore(1) };
 }

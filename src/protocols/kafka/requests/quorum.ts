@@ -44,7 +44,13 @@ export async function describeQuorum(
   }
   let status: ClusterStatus;
   try {
-    status = await call.services.control.ask("GetStatus", {}, call.access());
+    status = await call.services.control.ask(
+      "GetStatus",
+      {},
+      call.access(),
+      undefined,
+      call.sender,
+    );
   } catch (caught) {
     const error = call.shown(caught);
     return reject(dataErrorOf(error), error.message);

@@ -89,7 +89,13 @@ async function store(
   call: KafkaCall,
 ): Promise<Outcome> {
   try {
-    await call.services.control.ask("SetQuotas", { quotas, validateOnly }, call.access());
+    await call.services.control.ask(
+      "SetQuotas",
+      { quotas, validateOnly },
+      call.access(),
+      undefined,
+      call.sender,
+    );
     return DONE;
   } catch (caught) {
     return failureOf(caught);

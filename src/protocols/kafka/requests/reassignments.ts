@@ -40,7 +40,7 @@ export async function alterPartitionReassignments(
       });
       if (!accepted.includes(true)) return;
       const request = { name, partitions: 0, settings: factorSettings(factors) };
-      await call.services.control.ask("SetTopic", request, call.access());
+      await call.services.control.ask("SetTopic", request, call.access(), undefined, call.sender);
       await call.topics.readBarrier(call.ending);
     });
     return {};

@@ -60,7 +60,7 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
   let turn: Promise<void> | undefined;
   return mapElements(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
     // Start a few topics per turn, without waiting for the commit of the earlier ones.
-    if (++count % limits.kafkaTopicChangesPerTurn === 0) turn = ownTurn(call.subject);
+    if (++count % limits.kafkaTopicChangesPerTurn === 0) turn = ownTurn(call.sender);
     if (turn !== undefined) await turn;
     try {
       if (item === "repeated") {

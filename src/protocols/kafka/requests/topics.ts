@@ -66,7 +66,13 @@ export async function createTopics(
       ...factorSettings(factors),
     };
     if (!validateOnly) {
-      await call.services.control.ask("CreateTopic", { name, partitions, settings }, call.access());
+      await call.services.control.ask(
+        "CreateTopic",
+        { name, partitions, settings },
+        call.access(),
+        undefined,
+        call.sender,
+      );
     }
     const counts = { numPartitions: partitions, replicationFactor: factors[0] ?? voters.length };
     return shown.isFull
@@ -157,6 +163,8 @@ export async function createPartitions(
       "SetTopic",
       { name, partitions: count, settings },
       call.access(),
+      undefined,
+      call.sender,
     );
     return {};
   });
@@ -181,7 +189,13 @@ export async function deleteRecords(
       try {
         const before = offset === END ? log.highWatermark : offset;
         const request = { log: name, offset: before, partition: partitionIndex };
-        const { lowest } = await call.services.control.ask("DeleteBefore", request, call.access());
+        const { lowest } = await call.services.control.ask(
+          "DeleteBefore",
+          request,
+          call.access(),
+          undefined,
+          call.sender,
+        );
         return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
       } catch (error) {
         return reject(adminErrorOf(ProglogError.from(error)));

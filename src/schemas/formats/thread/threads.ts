@@ -46,12 +46,18 @@ export class TooCostly extends ProglogError {
 
 /** A server's pool of schema worker threads. Threads are started on demand, and serve clients round robin. */
 export class Threads implements AsyncDisposable {
-  readonly #slots = new Semaphore(memoryPlan().schemaThreads, { perSubjectMax: 1 });
+  readonly #slots = new Semaphore(memoryPlan().schemaThreads, {
+    perSubjectMax: 1,
+    waitingMax: limits.waitingJobsMax,
+  });
   /**
    * The queue for anonymous clients. They cannot be told apart, so their jobs are served round robin by topic. It has
    * one slot fewer than there are threads, so that they cannot occupy every thread.
    */
-  readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, { perSubjectMax: 1 });
+  readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, {
+    perSubjectMax: 1,
+    waitingMax: limits.waitingJobsMax,
+  });
   readonly #all = new Set<Thread>();
   readonly #observer: Observer;
   #isClosed = false;
@@ -75,7 +81,7 @@ export class Threads implements AsyncDisposable {
     };
     const queue = client === "" ? this.#unnamedSlots : this.#slots;
     const party = partyOf(requester);
-    if (!queue.mayWait(party, limits.waitingJobsMax)) {
+    if (!queue.mayWait(party)) {
       const message = "too many schemas and records are waiting to be checked; retry later";
       return Promise.reject(reported(this.#observer, limitError("schema_checks", message), client));
     }

@@ -1,3 +1,4 @@
+import type { Sender } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { ClientQuotas, QuotaKey } from "./client-quotas.ts";
 import type { ClientRow, QuotaMark } from "./client-row.ts";
@@ -20,6 +21,8 @@ export interface SessionHost {
 export class ClientSession {
   readonly principal: string;
   readonly clientId: string;
+  /** Identifies the client wherever its running calls share a resource with others. */
+  readonly sender: Sender;
   /** The size of the client's latest read on this connection. After an empty one, its next turn delays no other. */
   lastReadBytes: number | undefined;
   readonly #table: SessionHost;
@@ -33,10 +36,11 @@ export class ClientSession {
   #consuming: Throttle | undefined;
   #polls: PollTurn | undefined;
 
-  constructor(table: SessionHost, principal: string, clientId: string, host: string) {
+  constructor(table: SessionHost, sender: Sender, host: string) {
     this.#table = table;
-    this.principal = principal;
-    this.clientId = clientId;
+    this.sender = sender;
+    this.principal = sender.subject;
+    this.clientId = sender.clientId ?? "";
     this.#host = host;
   }
 
@@ -139,10 +143,14 @@ export class ClientSession {
   }
 }
 
+/** Connections are numbered, because an address is not unique: a client may use one local port for two servers. */
+let lastConnection = 0;
+
 /** The sessions of one connection. Each request names its client, but nearly always the same as the previous one. */
 export class ClientConnection {
   readonly #table: SessionHost;
   readonly #host: string;
+  readonly #name = String(++lastConnection);
   /** The most recently used session is the first. */
   readonly #sessions: ClientSession[] = [];
   #isClosed = false;
@@ -162,7 +170,13 @@ export class ClientConnection {
       (each) => each.clientId === clientId && each.principal === principal,
     );
     const [known] = at < 0 ? [] : sessions.splice(at, 1);
-    const session = known ?? new ClientSession(this.#table, principal, clientId, this.#host);
+    const session =
+      known ??
+      new ClientSession(
+        this.#table,
+        { subject: principal, clientId, connection: this.#name },
+        this.#host,
+      );
     if (this.#isClosed) session.disconnect();
     if (known === undefined) session.setSoftware(software);
     sessions.unshift(session);

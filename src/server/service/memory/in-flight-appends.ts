@@ -1,4 +1,4 @@
-import { SenderShares } from "#base";
+import { Shares } from "#base";
 import type { Sender } from "#base";
 import { memoryPlan } from "#memory";
 import * as limits from "../limits.ts";
@@ -20,13 +20,13 @@ export interface WaitingAppend {
  * append cannot starve behind small ones.
  */
 export class InFlightAppends {
-  readonly #bytes: SenderShares;
+  readonly #bytes: Shares;
   /** Oldest first. */
   readonly #waiting = new Set<WaitingAppend>();
   #willResume = false;
 
   constructor(bytesMax: number = memoryPlan().appendingBytes) {
-    this.#bytes = new SenderShares(bytesMax);
+    this.#bytes = new Shares(bytesMax, undefined, { isStrict: true });
   }
 
   admits(sender: Sender, bytes: number): boolean {

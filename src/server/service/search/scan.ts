@@ -8,7 +8,7 @@ import {
   readBatchHeader,
   withFetches,
 } from "#base";
-import type { Clock, FoundRecord, RecordCursor, SearchLimit, SearchQuery } from "#base";
+import type { Clock, FoundRecord, RecordCursor, SearchLimit, SearchQuery, Sharer } from "#base";
 import { cursorIn, inflateSmallBatch } from "#storage/compression";
 import { storedBatchError } from "../failures.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -26,7 +26,7 @@ import { TextFinder } from "./text-finder.ts";
 export interface ScanHost {
   readonly clock: Clock;
   readonly large: LargeBatches;
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly signal: AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
 }
@@ -91,13 +91,13 @@ export class SearchScan {
    * `ColdRead`. Calling `run` again resumes at those records.
    */
   async run(mayFetch: boolean): Promise<SearchLimit> {
-    const { subject, signal } = this.#host;
+    const { sender, signal } = this.#host;
     for (let range = this.#nextRange(); range !== undefined; range = this.#nextRange()) {
       const limit = this.#reachedLimit();
       if (limit !== undefined) return limit;
       const step = this.#stepInMemory.bind(this, range);
       try {
-        await (mayFetch ? withFetches(step, subject, signal) : step());
+        await (mayFetch ? withFetches(step, sender, signal) : step());
       } catch (caught) {
         if (!(caught instanceof ProglogError) || (caught instanceof ColdRead && !mayFetch)) {
           throw caught;
@@ -176,15 +176,15 @@ export class SearchScan {
    * which case the caller must read the range again.
    */
   async #visitCompressed(range: SearchRange, batch: Uint8Array): Promise<boolean> {
-    const small = await inflateSmallBatch(batch, this.#host.subject);
+    const small = await inflateSmallBatch(batch, this.#host.sender);
     if (small !== undefined) return this.#visit(range, batch, small.records).then(() => true);
-    const { large, subject, signal, holding } = this.#host;
+    const { large, sender, signal, holding } = this.#host;
     const offset = Math.max(range.from, readBatchHeader(batch).baseOffset);
     const offsets = { offset, endOffset: batchEndOffset(batch) };
     return withLargeBatch(
       { large, log: range.log },
       offsets,
-      { subject, signal, holding },
+      { sender, signal, holding },
       (content) => this.#visit(range, content.batch, content.records),
     );
   }

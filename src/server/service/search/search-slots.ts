@@ -1,32 +1,48 @@
-import type { Observer } from "#base";
-import { limitError, reported, Semaphore, silentObserver } from "#base";
+import type { Observer, Sharer } from "#base";
+import {
+  limitError,
+  principalOf,
+  reported,
+  Semaphore,
+  Shares,
+  silentObserver,
+  withPrincipal,
+} from "#base";
 import * as limits from "../limits.ts";
 
-/** Limits the number of concurrent searches, both in total and per subject. */
+/** Limits the number of concurrent searches, both in total and per principal. */
 export class SearchSlots {
   readonly #slots = new Semaphore(limits.searchesMax, {
     perSubjectMax: limits.searchesPerSubjectMax,
   });
-  readonly #waitingMax: number;
+  /** The searches that are running or queued. */
+  readonly #searches: Shares;
 
   constructor(waitingPerSubjectMax: number = limits.searchesWaitingPerSubjectMax) {
-    this.#waitingMax = waitingPerSubjectMax;
+    const principalMax = limits.searchesPerSubjectMax + waitingPerSubjectMax;
+    this.#searches = new Shares(Infinity, undefined, { principalMax });
   }
 
-  /** Rejects with `RESOURCE_EXHAUSTED` if too many searches of the subject wait. */
-  run<T>(
-    subject: string,
+  /** Rejects with `RESOURCE_EXHAUSTED` if too many searches of the sender wait. */
+  async run<T>(
+    sender: Sharer,
     search: () => Promise<T>,
     observer: Observer = silentObserver,
   ): Promise<T> {
-    // Treat all anonymous clients as one subject, so that the per-subject limit applies to them too. Searches are
-    // CPU-intensive, and slow down all other calls.
-    const name = subject || "anonymous";
-    const count = this.#slots.countOf(name);
-    if (count < limits.searchesPerSubjectMax + this.#waitingMax) {
-      return this.#slots.run(search, name);
+    if (!this.#searches.admits(sender, 1)) {
+      const message = `this client already has ${this.#searches.of(sender)} searches running or queued: retry later or on another server`;
+      throw reported(observer, limitError("searches", message), sender);
     }
-    const message = `this client already has ${count} searches running or queued: retry later or on another server`;
-    return Promise.reject(reported(observer, limitError("searches", message), subject));
+    this.#searches.add(sender, 1);
+    try {
+      // Give anonymous clients a name, so that the limit per principal applies to them too. Searches are CPU-intensive,
+      // and slow down all other calls.
+      return await this.#slots.run(
+        search,
+        withPrincipal(sender, principalOf(sender) || "anonymous"),
+      );
+    } finally {
+      this.#searches.add(sender, -1);
+    }
   }
 }

@@ -52,9 +52,9 @@ class Topic {
   page(options: SearchOptions, caller: Partial<SearchCaller> = {}): Promise<SearchPage> {
     const target = { log: "t", partition: "all", topicEpoch: undefined } as const;
     const request = { ...searchQueryOf(options), ...target, linearizable: false };
-    const { subject = "", signal = new AbortController().signal, holding } = caller;
+    const { sender = "", signal = new AbortController().signal, holding } = caller;
     return searchRecords(new Tails(this.log, { clock: this.clock }), request, {
-      subject,
+      sender,
       signal,
       holding,
     });

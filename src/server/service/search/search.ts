@@ -13,22 +13,21 @@ import {
   topicEpochOf,
   withFields,
 } from "#base";
-import type { HeldRange, SearchBound, SearchLimit, SearchPage, SearchRequest } from "#base";
+import type { HeldRange, SearchBound, SearchLimit, SearchPage, SearchRequest, Sharer } from "#base";
 import type { CallAccess } from "../access/call-access.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { Tails } from "../tails/tails.ts";
 import { tailsOf } from "../targets.ts";
 import { offsetsSince } from "../topics.ts";
-import type { PartitionReader, ReadCaller } from "../topics.ts";
+import type { PartitionReader } from "../topics.ts";
 import { findPartitions, inPartition } from "../whole-topic.ts";
 import { SearchRange } from "./range.ts";
 import { RESPONSE_MEMORY_BYTES, SearchScan } from "./scan.ts";
 import type { ScanHost } from "./scan.ts";
 
 export interface SearchCaller {
-  /** The client's name; empty if unknown. */
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly signal: AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
   readonly access?: CallAccess | undefined;
@@ -41,7 +40,7 @@ export interface SearchCaller {
 export async function searchRecords(
   tails: Tails,
   request: SearchRequest,
-  { subject, signal, holding, access }: SearchCaller,
+  { sender, signal, holding, access }: SearchCaller,
 ): Promise<SearchPage> {
   const partitions = await partitionsOf(tails, request, signal);
   const isAhead = (log: PartitionReader, at: number): boolean =>
@@ -52,11 +51,11 @@ export async function searchRecords(
   const held: HeldRange[] = [];
   for (const log of partitions) {
     const view = request.decode === true ? tails.decoded(log, access) : log;
-    const [range, heldBack] = await rangeOf(view, ranges.length, request, { subject, signal });
+    const [range, heldBack] = await rangeOf(view, ranges.length, request, { sender, signal });
     ranges.push(range);
     held.push(...heldBack);
   }
-  const host = { clock: tails.clock, large: tails.large, subject, signal, holding };
+  const host = { clock: tails.clock, large: tails.large, sender, signal, holding };
   const page = await pageOf(ranges, () => scanInSlot(tails, host, request, ranges));
   return withFields(page, { heldBack: held.slice(0, baseLimits.heldRangesMax) });
 }
@@ -77,10 +76,10 @@ async function scanInSlot(
     return [await scan.run(mayFetch), scan.records];
   };
   try {
-    return await searches.run(host.subject, () => run(false), observer);
+    return await searches.run(host.sender, () => run(false), observer);
   } catch (error) {
     if (!(error instanceof ColdRead)) throw error;
-    return await coldSearches.run(host.subject, () => run(true), observer);
+    return await coldSearches.run(host.sender, () => run(true), observer);
   } finally {
     if (scan !== undefined) host.holding?.hold(-RESPONSE_MEMORY_BYTES);
   }
@@ -135,12 +134,17 @@ async function rangeOf(
   log: PartitionReader,
   at: number,
   request: SearchRequest,
-  caller: ReadCaller,
+  caller: Pick<SearchCaller, "sender" | "signal">,
 ): Promise<[SearchRange, HeldRange[]]> {
   const resolve = async (bound: SearchBound): Promise<number> => {
     if (bound === "end") return log.stableOffset;
     if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
-    const { atTimestamp, next } = await offsetsSince(log, bound.getTime(), caller);
+    const { atTimestamp, next } = await offsetsSince(
+      log,
+      bound.getTime(),
+      caller.sender,
+      caller.signal,
+    );
     return atTimestamp ?? next;
   };
   const from = await resolve(request.from);

@@ -30,6 +30,7 @@ import {
   VarintReader,
   varintSize,
 } from "#base";
+import type { Sharer } from "#base";
 import {
   compressBatch,
   cursorIn,
@@ -52,10 +53,10 @@ const largeLock = new Semaphore(1);
 export async function cutRun(
   read: readonly Uint8Array[],
   offset: number,
-  subject?: string,
+  sender?: Sharer,
 ): Promise<Run> {
   const [first, ...later] = read;
-  const chunks = first === undefined ? [] : await cut(first, offset, subject);
+  const chunks = first === undefined ? [] : await cut(first, offset, sender);
   const all = [...chunks, ...later];
   const batches = sizeOf(all) <= baseLimits.batchBytesMax ? all : chunks;
   return { batches, inflated: undefined, isCut: true };
@@ -65,14 +66,14 @@ export async function cutRun(
  * Splits a batch as described at `cutRun`. The batch is returned unsplit if clients cannot decode it, or if its parts
  * would not fit into one message. A multi-record batch that compaction wrote can always be split.
  */
-async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
+async function cut(batch: Uint8Array, offset: number, sender?: Sharer): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];
   if (batchEndOffset(batch) - batchBaseOffset(batch) === 1) return [marked(batch)];
   if (!isCompressed(batch)) return chunksOf(batch, undefined, offset);
   try {
-    const small = await inflateSmallBatch(batch, subject);
+    const small = await inflateSmallBatch(batch, sender);
     const chunks = await (small === undefined
-      ? largeLock.run(() => cutLarge(batch, offset, subject), subject)
+      ? largeLock.run(() => cutLarge(batch, offset, sender), sender)
       : chunksOf(batch, small.records, offset));
     return sizeOf(chunks) <= baseLimits.batchBytesMax ? chunks : [marked(batch)];
   } catch (caught) {
@@ -81,13 +82,9 @@ async function cut(batch: Uint8Array, offset: number, subject?: string): Promise
   }
 }
 
-async function cutLarge(
-  batch: Uint8Array,
-  offset: number,
-  subject?: string,
-): Promise<Uint8Array[]> {
+async function cutLarge(batch: Uint8Array, offset: number, sender?: Sharer): Promise<Uint8Array[]> {
   const bytesMax = baseLimits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
-  return chunksOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
+  return chunksOf(batch, (await inflateBatch(batch, bytesMax, sender)).records, offset);
 }
 
 async function chunksOf(

@@ -1,4 +1,5 @@
 import { isCompressed } from "#base";
+import type { Sharer } from "#base";
 import { inflateSmallBatch } from "#storage/compression";
 import { storedBatchError } from "../failures.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -19,7 +20,7 @@ export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
  * If the first batch is too large, the result contains only that batch and has `isLarge` set. If the first batch is
  * unreadable, the promise rejects.
  */
-export async function inflateRun(batches: readonly Uint8Array[], subject?: string): Promise<Run> {
+export async function inflateRun(batches: readonly Uint8Array[], sender?: Sharer): Promise<Run> {
   const inflated = new Map<Uint8Array, Uint8Array>();
   const endedAt = (large: number): Run => ({
     batches: batches.slice(0, Math.max(large, 1)),
@@ -31,7 +32,7 @@ export async function inflateRun(batches: readonly Uint8Array[], subject?: strin
     if (isStoredLarge(batch)) return endedAt(index);
     if (!isCompressed(batch)) continue;
     if (bytes >= baseLimits.readChunkBytes) return { batches: batches.slice(0, index), inflated };
-    const small = await inflateSmallBatch(batch, subject).catch((caught: unknown) => {
+    const small = await inflateSmallBatch(batch, sender).catch((caught: unknown) => {
       if (index === 0) throw storedBatchError(caught);
     });
     if (small === undefined || small.hasOversizedRecord) return endedAt(index);

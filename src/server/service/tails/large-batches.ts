@@ -7,7 +7,7 @@ import {
   Semaphore,
   RoundRobinQueue,
 } from "#base";
-import type { Clock } from "#base";
+import type { Clock, Sharer } from "#base";
 import { inflateBatch } from "#storage/compression";
 import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
@@ -23,7 +23,7 @@ export function isStoredLarge(batch: Uint8Array): boolean {
 
 /** A reader of a large batch. */
 export interface LargeReader {
-  readonly subject: string;
+  readonly sender: Sharer;
   /** The reader passes the batch on as it is stored, and needs no decompression. */
   readonly isRaw?: boolean;
   /** Called when the batch has loaded or failed, or when there may be memory for the reader's response. */
@@ -47,8 +47,8 @@ export class LargeBatch {
   /** Readers with the same key can share the batch. */
   readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
-  /** The subjects that have requested this batch. The batch is queued for loading once per subject. */
-  readonly subjects: Set<string> = new Set<string>();
+  /** The senders that have requested this batch. The batch is queued for loading once per sender. */
+  readonly senders: Set<Sharer> = new Set<Sharer>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
   /** Set if `read` found a different batch at this offset, for example because compaction repacked the records. */
@@ -97,8 +97,8 @@ export class LargeBatch {
     // Copy a small batch, because a view would keep the whole read buffer alive.
     const batch = isStoredLarge(stored) ? stored : new Uint8Array(stored);
     if (this.#isRaw || !isCompressed(batch)) return { batch, records: new Uint8Array(0) };
-    const [subject] = this.subjects;
-    return { batch, records: (await inflateBatch(batch, undefined, subject)).records };
+    const [sender] = this.senders;
+    return { batch, records: (await inflateBatch(batch, undefined, sender)).records };
   }
 }
 
@@ -107,7 +107,7 @@ export class LargeBatch {
  * can decompress to 64 MiB, so memory is limited as follows:
  *
  * - Readers of the same batch share one copy, which is charged to the memory meter.
- * - Batches are decompressed one at a time, when enough memory is free. Subjects are served round robin. A queued batch
+ * - Batches are decompressed one at a time, when enough memory is free. Senders are served round robin. A queued batch
  *   uses no memory, because it is not read from the log until it reaches the front of the queue.
  * - If other batches are queued, a loaded batch is evicted after a time limit, or sooner if it is idle. Readers that
  *   have not finished it must queue again. This keeps a slow reader from blocking the others.
@@ -117,7 +117,7 @@ export class LargeBatches {
   readonly turns: Semaphore = new Semaphore(1);
   readonly #clock: Clock;
   readonly #meter: Meter;
-  readonly #onRejected: (subject: string) => void;
+  readonly #onRejected: (sender: Sharer) => void;
   /**
    * Caps the amount of free memory required to load a batch or build a response. A batch or response that is larger
    * than this may proceed as soon as this many bytes are free.
@@ -126,7 +126,7 @@ export class LargeBatches {
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
   /**
-   * The queue of batches to load. A batch appears once per subject that requested it. A batch that is no longer in
+   * The queue of batches to load. A batch appears once per sender that requested it. A batch that is no longer in
    * `#waiting` is skipped when it reaches the front.
    */
   readonly #order = new RoundRobinQueue<LargeBatch>();
@@ -149,8 +149,8 @@ export class LargeBatches {
   #responseStuckAtMs: number | undefined;
   #next: { readonly inMs: number; readonly cancel: () => void } | undefined;
 
-  /** `onRejected` is called for each subject whose read fails for lack of memory. */
-  constructor(clock: Clock, meter: Meter, onRejected: (subject: string) => void = () => undefined) {
+  /** `onRejected` is called for each sender whose read fails for lack of memory. */
+  constructor(clock: Clock, meter: Meter, onRejected: (sender: Sharer) => void = () => undefined) {
     this.#onRejected = onRejected;
     this.#clock = clock;
     this.#meter = meter;
@@ -168,9 +168,9 @@ export class LargeBatches {
     const large = known.get(wanted.key) ?? wanted;
     large.readers.add(reader);
     if (large === wanted) this.#waiting.add(large);
-    if (this.#waiting.has(large) && !large.subjects.has(reader.subject)) {
-      large.subjects.add(reader.subject);
-      this.#order.push(reader.subject, large);
+    if (this.#waiting.has(large) && !large.senders.has(reader.sender)) {
+      large.senders.add(reader.sender);
+      this.#order.push(reader.sender, large);
     }
     if (large !== wanted) return large;
     known.set(large.key, large);
@@ -279,8 +279,8 @@ export class LargeBatches {
     try {
       const content = await large.read();
       if (account.isClosed) {
-        const subjects = new Set([...large.readers].map(({ subject }) => subject));
-        for (const subject of subjects) this.#onRejected(subject);
+        const senders = new Set([...large.readers].map(({ sender }) => sender));
+        for (const sender of senders) this.#onRejected(sender);
         throw noMemory();
       }
       if (content === undefined) this.#forget(large);

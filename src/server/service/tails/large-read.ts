@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { assert, offsetOutOfRange, onAbort, ProglogError, readBatchHeader } from "#base";
-import type { RecordCursor } from "#base";
+import type { RecordCursor, Sharer } from "#base";
 import { cursorIn } from "#storage/compression";
 import type { Holding } from "../memory/meter.ts";
 import type { PartitionReader } from "../topics.ts";
@@ -44,7 +44,7 @@ interface Unfinished<T> {
 /** Tracks one reader's position in a large batch. The position is kept even if the batch is evicted and reloaded. */
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly isRaw: boolean;
   /**
    * Set if compaction has replaced the batch. `next` then returns without advancing, and the caller must read the log
@@ -67,9 +67,9 @@ export class LargeRead<T> implements LargeReader {
     endOffset: number,
     encoding: RecordEncoding<T> | BatchEncoding<T>,
     onReady: () => void,
-    subject = "",
+    sender: Sharer = "",
   ) {
-    this.subject = subject;
+    this.sender = sender;
     this.isRaw = "encodeBatch" in encoding;
     this.endOffset = endOffset;
     this.#all = large;
@@ -188,11 +188,11 @@ export async function readLargeRecord<T>(
   range: { readonly offset: number; readonly endOffset: number },
   encode: RecordEncoding<T>["encode"],
   signal: AbortSignal,
-  subject = "",
+  sender: Sharer = "",
 ): Promise<Step<T>> {
   let resume: (() => void) | undefined;
   const wake = (): void => resume?.();
-  const read = new LargeRead(source, range.endOffset, { encode }, wake, subject);
+  const read = new LargeRead(source, range.endOffset, { encode }, wake, sender);
   const release = onAbort(signal, wake);
   try {
     for (;;) {
@@ -202,7 +202,7 @@ export async function readLargeRecord<T>(
       await new Promise<void>((resolve) => (resume = resolve));
       // All readers of a batch wake at the same time, and each then scans the batch for the record that it wants.
       // Resume only one reader per event loop turn, so that these scans do not block the event loop.
-      await source.large.turns.run(nextTurn, subject);
+      await source.large.turns.run(nextTurn, sender);
     }
   } finally {
     release();
@@ -219,13 +219,13 @@ export async function withLargeBatch(
   { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
   range: { readonly offset: number; readonly endOffset: number },
   caller: {
-    readonly subject: string;
+    readonly sender: Sharer;
     readonly signal: AbortSignal;
     readonly holding: Pick<Holding, "hold"> | undefined;
   },
   work: (content: Content) => Promise<void>,
 ): Promise<boolean> {
-  const { subject, signal, holding } = caller;
+  const { sender, signal, holding } = caller;
   let resume: (() => void) | undefined;
   let large: LargeBatch | undefined;
   let usedBytes = 0;
@@ -239,7 +239,7 @@ export async function withLargeBatch(
     queueMicrotask(() => holding?.hold(heldBytes));
     wake();
   };
-  const reader: LargeReader = { subject, wake, onDropped };
+  const reader: LargeReader = { sender, wake, onDropped };
   const release = onAbort(signal, wake);
   try {
     for (;;) {

@@ -1,4 +1,4 @@
-import type { Semaphore } from "#base";
+import type { Semaphore, Sharer } from "#base";
 import { readQueueOf } from "../read-queue.ts";
 import type { PartitionReader } from "../topics.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -16,11 +16,11 @@ export class TailRead {
    */
   erasures = 0;
   /**
-   * `askers` are the subjects that have queued for a disk read slot on behalf of this read. `holder` is the first of
+   * `askers` are the senders that have queued for a disk read slot on behalf of this read. `holder` is the first of
    * them that got one.
    */
-  readonly askers: Set<string> = new Set<string>();
-  holder: string | undefined;
+  readonly askers: Set<Sharer> = new Set<Sharer>();
+  holder: Sharer | undefined;
   /** Streams that have not processed the result yet. */
   readonly waiting: Set<TailReader> = new Set<TailReader>();
 
@@ -34,7 +34,7 @@ export class TailRead {
 type RunOf = (
   batches: readonly Uint8Array[],
   offset: number,
-  subject?: string,
+  sender?: Sharer,
 ) => Run | Promise<Run>;
 
 /**
@@ -44,7 +44,7 @@ type RunOf = (
 export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {
-  readonly subject: string;
+  readonly sender: Sharer;
   /**
    * Called when the disk read has finished. The reader must call `TailReads.release` the next time that the scheduler
    * runs it.
@@ -76,7 +76,7 @@ export class TailReads {
       this.#byOffset.set(offset, read);
     }
     read.waiting.add(reader);
-    this.#ask(read, readQueueOf(reader.subject, this.#log));
+    this.#ask(read, reader.sender);
     return read;
   }
 
@@ -88,27 +88,28 @@ export class TailReads {
   }
 
   /**
-   * Queues for a disk read slot on behalf of `subject`. Several subjects can share a read, which starts as soon as any
+   * Queues for a disk read slot on behalf of `sender`. Several senders can share a read, which starts as soon as any
    * of them gets a slot.
    */
-  #ask(read: TailRead, subject: string): void {
-    if (read.holder !== undefined || read.askers.has(subject)) return;
-    read.askers.add(subject);
-    const wait = this.#slots.acquire(subject);
-    if (wait === undefined) this.#begin(read, subject);
-    else void wait.then(() => this.#begin(read, subject));
+  #ask(read: TailRead, sender: Sharer): void {
+    if (read.holder !== undefined || read.askers.has(sender)) return;
+    read.askers.add(sender);
+    const queue = readQueueOf(sender, this.#log);
+    const wait = this.#slots.acquire(queue);
+    if (wait === undefined) this.#begin(read, queue);
+    else void wait.then(() => this.#begin(read, queue));
   }
 
-  #begin(read: TailRead, subject: string): void {
+  #begin(read: TailRead, sender: Sharer): void {
     if (read.holder === undefined && read.waiting.size > 0) {
-      read.holder = subject;
+      read.holder = sender;
       void this.#perform(read);
       return;
     }
     if (read.holder === undefined && this.#byOffset.get(read.offset) === read) {
       this.#byOffset.delete(read.offset);
     }
-    this.#slots.release(subject);
+    this.#slots.release(sender);
   }
 
   async #perform(read: TailRead): Promise<void> {

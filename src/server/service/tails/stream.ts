@@ -1,5 +1,5 @@
-import { batchEndOffset, needsFetch, offsetOutOfRange } from "#base";
-import type { ColdRead, ProglogError } from "#base";
+import { batchEndOffset, nameAt, needsFetch, offsetOutOfRange } from "#base";
+import type { ColdRead, ProglogError, Sharer } from "#base";
 import type { ClientSession } from "../clients/client-session.ts";
 import { QuotaTurn } from "../clients/turn.ts";
 import { isOutdated } from "../topics.ts";
@@ -18,11 +18,17 @@ import type { ReadKind, TailRead, TailReader, TailReads } from "./reads.ts";
 
 /** A stream or waiting call that `Tails` schedules. The scheduler calls `serve` when it is this entry's turn to run. */
 export abstract class TailEntry extends Linked {
-  readonly subject: string;
+  readonly sender: Sharer;
+  /**
+   * The sender without its connection, by which entries take turns after a commit. A turn for each connection would
+   * make every commit slower for a thousand readers.
+   */
+  readonly application: { readonly subject: string; readonly clientId: string };
 
-  constructor(subject: string) {
+  constructor(sender: Sharer) {
     super();
-    this.subject = subject;
+    this.sender = sender;
+    this.application = { subject: nameAt(sender, 0), clientId: nameAt(sender, 1) };
   }
 
   abstract serve(): void;
@@ -90,8 +96,8 @@ export interface TailSink {
 }
 
 export interface TailOptions {
-  /** The subject whose shares and queues the stream uses. Defaults to an anonymous client. */
-  readonly subject?: string | undefined;
+  /** The client whose shares and queues the stream uses. Defaults to an anonymous client. */
+  readonly sender?: Sharer | undefined;
   readonly format: TailFormat;
   /** The first offset. If it cannot be read yet, the stream waits for it. */
   readonly offset: number;
@@ -149,7 +155,7 @@ export class TailStream extends TailEntry implements TailReader {
   #isThrottled = false;
 
   constructor(tails: TailHost, cache: PageCache, sink: TailSink, options: TailOptions) {
-    super(options.subject ?? "");
+    super(options.sender ?? "");
     this.#tails = tails;
     this.#cache = cache;
     this.#sink = sink;
@@ -217,7 +223,7 @@ export class TailStream extends TailEntry implements TailReader {
       // The sink may close this stream and do the download itself. Do not offer that in the middle of a large batch,
       // because the stream may have sent only part of a record.
       if (this.#large === undefined && this.#sink.takesFetch?.(cold) === true) return;
-      await cold.fetch(this.subject, this.#fetching.signal);
+      await cold.fetch(this.sender, this.#fetching.signal);
       this.#fetching = undefined;
       this.resume();
     } catch (caught) {
@@ -380,13 +386,7 @@ export class TailStream extends TailEntry implements TailReader {
     const encodeBatch = (batch: Uint8Array): Buffer =>
       new BatchPage([batch], this.#offset, this.#tails.log).chunkAt();
     const encoding = this.format.kind === "records" ? this.format : { encodeBatch };
-    this.#large = new LargeRead(
-      this.#tails,
-      endOffset,
-      encoding,
-      () => this.resume(),
-      this.subject,
-    );
+    this.#large = new LargeRead(this.#tails, endOffset, encoding, () => this.resume(), this.sender);
     this.#hasReadTo(endOffset);
     return undefined;
   }

@@ -8,7 +8,7 @@ import {
   silentObserver,
   systemClock,
 } from "#base";
-import type { Clock, Observer } from "#base";
+import type { Clock, Observer, Sharer } from "#base";
 import type { CallAccess } from "../access/call-access.ts";
 import * as limits from "../limits.ts";
 import { LinkedList, LinkedRoundRobin } from "../linked-list.ts";
@@ -45,7 +45,7 @@ export interface TailsOptions {
  * same format, and read once for all readers at the same offset.
  *
  * All partitions share three resources: event loop time, memory for encoded records (pages) and large batches, and
- * concurrent disk reads. Each resource is granted to subjects round robin. Each subject also has a share of waiting
+ * concurrent disk reads. Each resource is granted to clients round robin. Each client also has a share of waiting
  * streams and calls.
  */
 export class Tails {
@@ -78,8 +78,8 @@ export class Tails {
     this.observer = options.observer ?? silentObserver;
     this.topics = topics;
     this.clock = clock;
-    this.large = new LargeBatches(clock, processMeter(), (subject) =>
-      reportLimit(this.observer, "read_memory", subject),
+    this.large = new LargeBatches(clock, processMeter(), (sender) =>
+      reportLimit(this.observer, "read_memory", sender),
     );
     this.#runSoon = schedule;
   }
@@ -118,58 +118,58 @@ export class Tails {
   }
 
   /**
-   * Charges `slots` to the subject's share for streams that read all partitions of a topic. Throws `RESOURCE_EXHAUSTED`
+   * Charges `slots` to the sender's share for streams that read all partitions of a topic. Throws `RESOURCE_EXHAUSTED`
    * if the share is used up. Such streams must also pass the general limit that `admit` enforces.
    */
-  takeShare(slots: number, subject = ""): void {
-    this.#take(this.#wholeTopics, subject, slots, "are reading all partitions of a topic");
+  takeShare(slots: number, sender: Sharer = ""): void {
+    this.#take(this.#wholeTopics, sender, slots, "are reading all partitions of a topic");
   }
 
-  releaseShare(slots: number, subject = ""): void {
-    this.#wholeTopics.add(subject, -slots);
+  releaseShare(slots: number, sender: Sharer = ""): void {
+    this.#wholeTopics.add(sender, -slots);
   }
 
   // The following methods are meant only for `PartitionTails` and `WholeTopicStream`.
 
   /**
-   * Counts a new stream or waiting call against the subject's share. Throws `RESOURCE_EXHAUSTED` if the share is used
+   * Counts a new stream or waiting call against the sender's share. Throws `RESOURCE_EXHAUSTED` if the share is used
    * up. After `close(error)`, throws that error.
    */
-  admit(subject = ""): void {
+  admit(sender: Sharer = ""): void {
     if (this.#closed !== undefined) throw this.#closed;
-    this.#take(this.#entries, subject, 1, "are following the log");
+    this.#take(this.#entries, sender, 1, "are following the log");
   }
 
   /**
-   * Takes back a slot that the subject has just released. Unlike `admit`, this does not check the subject's share, so
+   * Takes back a slot that the sender has just released. Unlike `admit`, this does not check the sender's share, so
    * it succeeds even if the share has shrunk in the meantime.
    */
-  readmit(subject: string): void {
+  readmit(sender: Sharer): void {
     if (this.#closed !== undefined) throw this.#closed;
-    this.#entries.add(subject, 1);
+    this.#entries.add(sender, 1);
   }
 
-  leave(subject = ""): void {
-    this.#entries.add(subject, -1);
+  leave(sender: Sharer = ""): void {
+    this.#entries.add(sender, -1);
   }
 
   ready(entry: TailEntry): void {
-    this.#ready.of(entry.subject).push(entry);
+    this.#ready.of(entry.application).push(entry);
     this.#schedule();
   }
 
-  readyAll(subject: string, entries: LinkedList<TailEntry>): void {
+  readyAll(entries: LinkedList<TailEntry>): void {
     if (entries.empty) return;
-    this.#ready.of(subject).takeAll(entries);
+    this.#ready.of((entries.next as TailEntry).application).takeAll(entries);
     this.#schedule();
   }
 
-  #take(shares: Shares, subject: string, slots: number, what: string): void {
-    if (!shares.admits(subject, slots)) {
+  #take(shares: Shares, sender: Sharer, slots: number, what: string): void {
+    if (!shares.admits(sender, slots)) {
       const message = `too many streams ${what}: retry later or on another server`;
-      throw reported(this.observer, limitError("waiting_reads", message), subject);
+      throw reported(this.observer, limitError("waiting_reads", message), sender);
     }
-    shares.add(subject, slots);
+    shares.add(sender, slots);
   }
 
   turnIsOver(): boolean {
@@ -202,8 +202,8 @@ export class PartitionTails implements TailHost {
   readonly all: Tails;
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<ReadKind, TailReads>>;
-  /** Grouped by subject, so that a commit moves all of a subject's entries to the ready queue in one step. */
-  readonly #waiting = new Map<string, LinkedList<TailEntry>>();
+  /** Grouped by principal and client id, so that a commit moves each group to the ready queue in one step. */
+  readonly #waiting = new Map<string, Map<string, LinkedList<TailEntry>>>();
   readonly #held = new LinkedList<TailEntry>();
   readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
   /** The number of open streams, waiting reads and change watches on this partition. */
@@ -215,8 +215,8 @@ export class PartitionTails implements TailHost {
     this.all = all;
     this.log = log;
     this.reads = {
-      records: new TailReads(log, this.all.reads, (batches, _offset, subject) =>
-        inflateRun(batches, subject),
+      records: new TailReads(log, this.all.reads, (batches, _offset, sender) =>
+        inflateRun(batches, sender),
       ),
       batches: new TailReads(log, this.all.reads, (batches) => ({
         batches,
@@ -241,12 +241,12 @@ export class PartitionTails implements TailHost {
 
   /**
    * Streams the partition to the sink from `options.offset` on, until the stream is closed, reaches its limit, or
-   * fails. Set `hadSlot` to reuse a slot that the subject has just released (see `Tails.readmit`).
+   * fails. Set `hadSlot` to reuse a slot that the sender has just released (see `Tails.readmit`).
    *
    * Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`. After `Tails.close(error)`, throws that error.
    */
   follow(sink: TailSink, options: TailOptions, hadSlot = false): TailStream {
-    this.#admit(options.subject ?? "", hadSlot);
+    this.#admit(options.sender ?? "", hadSlot);
     let format = this.#formats.get(options.format);
     if (format === undefined) {
       format = { cache: new PageCache(this.all.pages, () => this.log.erasures), streams: 0 };
@@ -265,14 +265,14 @@ export class PartitionTails implements TailHost {
   async waitFor(
     offset: number,
     signal?: AbortSignal,
-    subject = "",
+    sender: Sharer = "",
     end: End = "highWatermark",
   ): Promise<void> {
     if (offset < this.log[end]) return;
     signal?.throwIfAborted();
-    this.#admit(subject);
+    this.#admit(sender);
     await new Promise<void>((resolve, reject) => {
-      this.wait(new OffsetWaiter(this, { offset, end, subject, signal, resolve, reject }));
+      this.wait(new OffsetWaiter(this, { offset, end, sender, signal, resolve, reject }));
     });
   }
 
@@ -281,7 +281,7 @@ export class PartitionTails implements TailHost {
    * counts as a waiting stream. Throws like `follow`.
    */
   watch(listener: ChangeListener): ChangeWatch {
-    this.#admit(listener.subject);
+    this.#admit(listener.sender);
     const watch = new ChangeWatch(this, listener);
     this.wait(watch);
     return watch;
@@ -289,19 +289,22 @@ export class PartitionTails implements TailHost {
 
   /** Fails every stream and call that is waiting for new records in this partition. */
   endWaiting(error: ProglogError): void {
-    for (const list of [...this.#waiting.values()]) endAll(list, error);
+    for (const list of this.#waitingLists()) endAll(list, error);
   }
 
   /** Fails all parked streams and calls of this partition with `error`. Those in the ready queue are not affected. */
   end(error: ProglogError): void {
-    for (const list of [...this.#waiting.values(), this.#held]) endAll(list, error);
+    for (const list of [...this.#waitingLists(), this.#held]) endAll(list, error);
   }
 
   // The following methods implement `TailHost`.
 
   wait(entry: TailEntry): void {
-    let list = this.#waiting.get(entry.subject);
-    if (list === undefined) this.#waiting.set(entry.subject, (list = new LinkedList()));
+    const { subject, clientId } = entry.application;
+    let lists = this.#waiting.get(subject);
+    if (lists === undefined) this.#waiting.set(subject, (lists = new Map()));
+    let list = lists.get(clientId);
+    if (list === undefined) lists.set(clientId, (list = new LinkedList()));
     list.push(entry);
   }
 
@@ -315,8 +318,11 @@ export class PartitionTails implements TailHost {
 
   forget(entry: TailEntry): void {
     entry.unlink();
-    if (this.#waiting.get(entry.subject)?.empty === true) this.#waiting.delete(entry.subject);
-    this.all.leave(entry.subject);
+    const { subject, clientId } = entry.application;
+    const lists = this.#waiting.get(subject);
+    if (lists?.get(clientId)?.empty === true) lists.delete(clientId);
+    if (lists?.size === 0) this.#waiting.delete(subject);
+    this.all.leave(entry.sender);
     this.#count -= 1;
     if (this.#count === 0) {
       this.#unsubscribe?.();
@@ -337,14 +343,20 @@ export class PartitionTails implements TailHost {
     return (this.#formats.get(format)?.streams ?? 0) > 1;
   }
 
-  #admit(subject: string, hadSlot = false): void {
-    if (hadSlot) this.all.readmit(subject);
-    else this.all.admit(subject);
+  #waitingLists(): LinkedList<TailEntry>[] {
+    return [...this.#waiting.values()].flatMap((lists) => [...lists.values()]);
+  }
+
+  #admit(sender: Sharer, hadSlot = false): void {
+    if (hadSlot) this.all.readmit(sender);
+    else this.all.admit(sender);
     this.#count += 1;
     if (this.#count > 1) return;
     this.all.active.add(this);
     this.#unsubscribe = this.log.onCommit(() => {
-      for (const [subject, list] of this.#waiting) this.all.readyAll(subject, list);
+      for (const lists of this.#waiting.values()) {
+        for (const list of lists.values()) this.all.readyAll(list);
+      }
     });
   }
 }
@@ -354,7 +366,7 @@ function endAll(list: Pick<LinkedList<TailEntry>, "shift">, error: ProglogError)
 }
 
 export interface ChangeListener {
-  readonly subject: string;
+  readonly sender: Sharer;
   /** Must not throw. */
   onChange(partition: number): void;
   /** The watch has ended. */
@@ -367,7 +379,7 @@ export class ChangeWatch extends TailEntry {
   #isClosed = false;
 
   constructor(tails: PartitionTails, listener: ChangeListener) {
-    super(listener.subject);
+    super(listener.sender);
     this.#tails = tails;
     this.#listener = listener;
   }
@@ -394,7 +406,7 @@ type End = "highWatermark" | "stableOffset";
 interface OffsetWait {
   readonly offset: number;
   readonly end: End;
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly signal: AbortSignal | undefined;
   readonly resolve: () => void;
   readonly reject: (error: ProglogError) => void;
@@ -406,7 +418,7 @@ class OffsetWaiter extends TailEntry {
   readonly #onAbort = (): void => this.fail(ProglogError.from(this.#wait.signal?.reason));
 
   constructor(tails: PartitionTails, wait: OffsetWait) {
-    super(wait.subject);
+    super(wait.sender);
     this.#tails = tails;
     this.#wait = wait;
     wait.signal?.addEventListener("abort", this.#onAbort);

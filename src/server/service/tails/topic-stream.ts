@@ -1,5 +1,5 @@
 import { assert } from "#base";
-import type { ColdRead, ProglogError } from "#base";
+import type { ColdRead, ProglogError, Sharer } from "#base";
 import { failureOf } from "../failures.ts";
 import type { PartitionReader } from "../topics.ts";
 import { inPartition, partitionsFrom } from "../whole-topic.ts";
@@ -23,7 +23,7 @@ export interface TopicSink extends TailSink {
   onIdle?(): void;
 }
 
-export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
+export interface TopicStreamOptions extends Pick<TailOptions, "sender"> {
   /** All partitions of a topic, in their order. */
   readonly partitions: readonly PartitionReader[];
   /** The offset at which to start reading each partition. */
@@ -58,7 +58,7 @@ interface Source {
  * read or large batch), and a client that stops reading occupies no slot for disk reads.
  */
 export class WholeTopicStream implements ChangeListener {
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly #tails: Tails;
   readonly #sink: TopicSink;
   readonly #endOffsets: readonly number[] | undefined;
@@ -108,7 +108,7 @@ export class WholeTopicStream implements ChangeListener {
 
   /** Nothing is written before the next turn of the event loop. Throws like `PartitionTails.follow`. */
   constructor(tails: Tails, sink: TopicSink, options: TopicStreamOptions) {
-    this.subject = options.subject ?? "";
+    this.sender = options.sender ?? "";
     this.#tails = tails;
     this.#sink = sink;
     this.#visitSink.client = sink.client;
@@ -118,7 +118,7 @@ export class WholeTopicStream implements ChangeListener {
     this.#recordsLeft = options.maxRecords || Infinity;
     try {
       this.#takeShare(1);
-      tails.admit(this.subject);
+      tails.admit(this.sender);
       this.#keepsSlot = true;
       this.#add(options.partitions, options.offsets);
       // Partitions may have been added since the caller listed them.
@@ -153,7 +153,7 @@ export class WholeTopicStream implements ChangeListener {
     this.#fetch?.stop.abort();
     for (const { watch } of this.#sources) watch?.close();
     this.#releaseSlot();
-    this.#tails.releaseShare(this.#shareSlots, this.subject);
+    this.#tails.releaseShare(this.#shareSlots, this.sender);
     this.#shareSlots = 0;
   }
 
@@ -174,17 +174,17 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   #takeShare(slots: number): void {
-    this.#tails.takeShare(slots, this.subject);
+    this.#tails.takeShare(slots, this.sender);
     this.#shareSlots += slots;
   }
 
   #keepSlot(): void {
-    this.#tails.readmit(this.subject);
+    this.#tails.readmit(this.sender);
     this.#keepsSlot = true;
   }
 
   #releaseSlot(): void {
-    if (this.#keepsSlot) this.#tails.leave(this.subject);
+    if (this.#keepsSlot) this.#tails.leave(this.sender);
     this.#keepsSlot = false;
   }
 
@@ -245,7 +245,7 @@ export class WholeTopicStream implements ChangeListener {
     const offset = this.#offsets[partition] as number;
     const mayRepeat = this.#resumed.delete(partition) && offset > log.lowestOffset;
     const options = {
-      subject: this.subject,
+      sender: this.sender,
       format: this.#formatOf(log),
       offset: mayRepeat ? offset - 1 : offset,
       mayRepeat,
@@ -261,7 +261,7 @@ export class WholeTopicStream implements ChangeListener {
     const fetch = { partition, stop: new AbortController(), isDone: false };
     this.#fetch = fetch;
     try {
-      await cold.fetch(this.subject, fetch.stop.signal);
+      await cold.fetch(this.sender, fetch.stop.signal);
       fetch.isDone = true;
       if (!this.#ended) this.#next();
     } catch (caught) {

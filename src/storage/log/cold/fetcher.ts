@@ -1,5 +1,13 @@
-import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
-import type { Entry } from "#base";
+import {
+  errorText,
+  firstIndexWhere,
+  principalOf,
+  ProglogError,
+  Semaphore,
+  unlessAborted,
+  withPrincipal,
+} from "#base";
+import type { Entry, Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import { frameBytes } from "../format/entry.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
@@ -20,11 +28,11 @@ export interface Span {
 }
 
 /**
- * One reader's prefetch state. `subject` identifies the client, `aheadBytes` is how much to prefetch, and `limit` is
+ * One reader's prefetch state. `sender` identifies the client, `aheadBytes` is how much to prefetch, and `limit` is
  * the offset at which prefetching stops.
  */
 export interface Demand {
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly aheadBytes: number;
   readonly limit?: number | undefined;
   /** When one of this reader's chunks was last loaded or read. All the reader's chunks share this object. */
@@ -32,8 +40,8 @@ export interface Demand {
 }
 
 /** The initial prefetch state of a reader, with the minimum read-ahead. */
-export function newDemand(subject: string): Demand {
-  return { subject, aheadBytes: limits.fetchBytesMin, active: { atMs: 0 } };
+export function newDemand(sender: Sharer): Demand {
+  return { sender, aheadBytes: limits.fetchBytesMin, active: { atMs: 0 } };
 }
 
 /** A range of entries that is downloaded with one request, and cached as a unit. */
@@ -69,7 +77,10 @@ export class Fetcher {
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
   readonly #dropRemoved: DropRemoved;
-  readonly #slots = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
+  readonly #slots = new Semaphore(limits.fetchesMax, {
+    perSubjectMax: limits.subjectFetchesMax,
+    waitingMax: limits.waitingFetchesMax,
+  });
   readonly #running = new Set<AbortController>();
   /** The cached and currently downloading chunks, sorted by entry index. Their index ranges do not overlap. */
   #chunks: Chunk[] = [];
@@ -132,8 +143,9 @@ export class Fetcher {
   fetchAhead(spans: readonly Span[], demand: Demand): void {
     const isClaimed = this.#isAwaited(limits.aheadClaimMs);
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
-    const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
-    const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
+    const principal = principalOf(demand.sender);
+    const own = this.#chunks.filter(({ sender }) => principalOf(sender) === principal);
+    const others = this.#chunks.filter(({ sender }) => principalOf(sender) !== principal);
     // Unread prefetched chunks are limited by a total budget and a per-client budget. A chunk normally stops counting
     // once its reader has been idle for `aheadClaimMs`. For the total budget, this client's own chunks use the longer
     // timeout `coldReaderIdleMs`. Otherwise one of its readers would evict chunks that another has not read yet.
@@ -179,9 +191,9 @@ export class Fetcher {
     return this.#countedBytes;
   }
 
-  /** Whether the download queue has room for another request from this client (`subject`). */
-  mayRequest(subject: string): boolean {
-    return this.#slots.mayWait(limitedSubject(subject), limits.waitingFetchesMax);
+  /** Whether the download queue has room for another request from this client (`sender`). */
+  mayRequest(sender: Sharer): boolean {
+    return this.#slots.mayWait(limitedSender(sender));
   }
 
   /** Throws `UNAVAILABLE` if the work takes longer than `fetchMsMax`, or if the log is closed. */
@@ -207,7 +219,7 @@ export class Fetcher {
    * reaches the front of the queue.
    */
   request(
-    subject: string,
+    sender: Sharer,
     download: (signal: AbortSignal) => Promise<number>,
     isStillNeeded: () => boolean,
   ): Promise<void> {
@@ -226,7 +238,7 @@ export class Fetcher {
         this.totals.fetchSeconds += (clock.monotonic() - begunAtMs) / 1_000;
       }
     };
-    return this.inTime((signal) => this.#slots.run(() => counted(signal), limitedSubject(subject)));
+    return this.inTime((signal) => this.#slots.run(() => counted(signal), limitedSender(sender)));
   }
 
   /** Frees all chunks. */
@@ -242,7 +254,7 @@ export class Fetcher {
   }
 
   /**
-   * Downloads a span with one request, within the client's (`subject`) concurrency limit. Fails if the download makes
+   * Downloads a span with one request, within the client's (`sender`) concurrency limit. Fails if the download makes
    * no progress for `fetchMsMax`.
    *
    * Entries that the archive reports as lost are recorded in `#lost`, and readers then skip them. If a pack is damaged,
@@ -251,7 +263,7 @@ export class Fetcher {
    */
   async download(
     span: Span,
-    subject: string,
+    sender: Sharer,
     take: Parameters<ColdSource["read"]>[2],
     lostEntriesMax: number = Infinity,
   ): Promise<void> {
@@ -299,7 +311,7 @@ export class Fetcher {
     try {
       const slots = Math.min(limits.subjectFetchesMax, Math.round(span.bytes / slotBytes()));
       await unlessAborted(
-        this.#slots.run(request, limitedSubject(subject), Math.max(1, slots)),
+        this.#slots.run(request, limitedSender(sender), Math.max(1, slots)),
         stop.signal,
       );
       this.#isFailing = false;
@@ -341,15 +353,15 @@ export class Fetcher {
    * chunk already covers. Returns undefined if too many requests are queued.
    */
   #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
-    const { subject, aheadBytes, limit, active } = demand;
-    if (!this.mayRequest(subject)) return undefined;
+    const { sender, aheadBytes, limit, active } = demand;
+    if (!this.mayRequest(sender)) return undefined;
     const position = this.#positionOf(from);
     const to = Math.min(span.to, this.#chunks[position]?.from ?? Infinity);
     const chunk: Chunk = {
       from,
       to,
       bytes: (span.bytes * (to - from)) / (span.to - span.from) + CHUNK_MEMORY_BYTES,
-      subject,
+      sender,
       aheadBytes,
       limit,
       active,
@@ -374,7 +386,7 @@ export class Fetcher {
     try {
       await this.download(
         chunk,
-        chunk.subject,
+        chunk.sender,
         async (some, requiredCommitIndex, isSparse = false, memory) => {
           chunk.requiredCommitIndex = Math.max(chunk.requiredCommitIndex, requiredCommitIndex);
           chunk.isSparse ||= isSparse;
@@ -474,10 +486,9 @@ function bytesOf(chunks: readonly Chunk[]): number {
 }
 
 /**
- * Returns the semaphore key for a subject (client identity). The server's own reads use the subject "", which the
- * semaphore exempts from its per-subject limit. Adding a prefix makes the key non-empty, so those reads are limited
- * too.
+ * Returns a client's name for the semaphore. The server's own reads use the subject "", which the semaphore exempts from
+ * its per-subject limit. Adding a prefix makes the subject non-empty, so those reads are limited too.
  */
-function limitedSubject(subject: string): string {
-  return `:${subject}`;
+function limitedSender(sender: Sharer): Sharer {
+  return withPrincipal(sender, `:${principalOf(sender)}`);
 }

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ColdRead, DEFAULT_TOPIC_ID, firstIndexWhere, ProglogError, unlessAborted } from "#base";
-import type { Clock, ColdSpan, Entry } from "#base";
+import type { Clock, ColdSpan, Entry, Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import { isDiskError } from "../disk/disk-errors.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
@@ -206,12 +206,12 @@ export class ColdReads {
     if (walk.hasSome()) return { isPaused: true, hasLost: false };
     if (isLost()) return { isPaused: false, hasLost: true };
     if (fetcher.source === undefined) throw notLocal(segment);
-    const fetch = async (subject: string): Promise<void> => {
-      await fetcher.fetch({ from, to: from + 1, bytes: 0 }, newDemand(subject));
+    const fetch = async (sender: Sharer): Promise<void> => {
+      await fetcher.fetch({ from, to: from + 1, bytes: 0 }, newDemand(sender));
       if (!isLost()) await fetchBack();
       if (!isLost() && segment.isCold) throw notLocal(segment);
     };
-    throw new ColdRead((subject, signal) => unlessAborted(fetch(subject), signal));
+    throw new ColdRead((sender, signal) => unlessAborted(fetch(sender), signal));
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {
@@ -238,8 +238,8 @@ export class ColdReads {
   ): ProglogError {
     const { fetcher } = this.#deps;
     if (fetcher.source === undefined) return notLocal(segment);
-    const fetch = async (subject: string, limit?: number): Promise<void> => {
-      const demand = { ...newDemand(subject), limit };
+    const fetch = async (sender: Sharer, limit?: number): Promise<void> => {
+      const demand = { ...newDemand(sender), limit };
       const { id } = walk;
       if (id !== undefined && this.#usesRuns(id)) {
         const request = {
@@ -258,7 +258,7 @@ export class ColdReads {
       return fetcher.fetch({ from, to, bytes: block.bytes }, demand);
     };
     return new ColdRead(
-      (subject, signal, limit) => unlessAborted(fetch(subject, limit), signal),
+      (sender, signal, limit) => unlessAborted(fetch(sender, limit), signal),
       () => this.#deps.spansOf(segment, walk.id),
       segment.end.appendedAt || Infinity,
       // The batches of a compacted copy keep their epochs, so the terms of its entries say nothing about them.

@@ -162,7 +162,7 @@ export class ColdRuns {
     const runs = this.#byPartition.get(archived) ?? [];
     const position = positionOf(runs, archived.from);
     const overlaps = (runs[position]?.from ?? Infinity) < archived.to;
-    if (overlaps || !this.#fetcher.mayRequest(demand.subject)) return false;
+    if (overlaps || !this.#fetcher.mayRequest(demand.sender)) return false;
     const ended = new Deferred<void>();
     const run = { ...archived, bytes: undefined, ended, demand, isRead: false, usedAtMs: 0 };
     runs.splice(position, 0, run);
@@ -191,7 +191,7 @@ export class ColdRuns {
     };
     try {
       if (waiting.has(run)) {
-        await this.#fetcher.request(run.demand.subject, download, takeNeighbours);
+        await this.#fetcher.request(run.demand.sender, download, takeNeighbours);
       }
     } catch (error) {
       ignoreUnlessBug(error);

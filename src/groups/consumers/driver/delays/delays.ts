@@ -37,6 +37,7 @@ import type {
   ScheduleChange,
   ScheduleRequest,
   ScheduleResult,
+  Sharer,
   WorkOutput,
   WorkRequest,
 } from "#base";
@@ -66,7 +67,7 @@ import type { JobName } from "../job-ids/tickets.ts";
 
 interface Decision {
   readonly topic: DelayedTopic;
-  readonly subject: string;
+  readonly sender: Sharer;
   readonly steps: number;
   /**
    * Computes the records to append. It runs while the leader builds an entry, and runs again for the next entry if they
@@ -106,7 +107,7 @@ export class Delays implements PlanContext {
   readonly #requestRound: () => void;
   /**
    * Work that is waiting for an entry: client calls, and topics that have due records or expired `dedupeId` markers.
-   * Authenticated clients are served round robin.
+   * Clients are served round robin.
    */
   readonly #queue = new RoundRobinQueue<ScheduleCall | DelayedTopic>();
   readonly #awake = new Set<DelayedTopic>();
@@ -166,7 +167,7 @@ export class Delays implements PlanContext {
     const { changes, retryAgeMs } = request;
     const firstAttemptMs = retryAgeMs === undefined ? undefined : arrivedAtMs - retryAgeMs;
     const { subject, signal } = caller;
-    return this.#counted(subject, async () => {
+    return this.#counted(caller, async () => {
       const topic = await this.#before(subject, () => this.#prepare(request, caller));
       const atMs = Math.ceil(this.deps.clock.now());
       if (topic === undefined) {
@@ -187,7 +188,13 @@ export class Delays implements PlanContext {
         const hasCron = changes.some(({ cron }) => cron !== undefined);
         const plan = (): Plan =>
           planChanges(this, topic, changes, { previousSchedules, subject, firstAttemptMs });
-        const results = await this.#submitUntilDecided({ topic, subject, steps, hasCron, plan });
+        const results = await this.#submitUntilDecided({
+          topic,
+          sender: caller,
+          steps,
+          hasCron,
+          plan,
+        });
         return await withOriginalResults(topic, results);
       } finally {
         for (const watch of previousSchedules.values()) lookups.end(watch);
@@ -196,8 +203,9 @@ export class Delays implements PlanContext {
   }
 
   /** Looks up a delayed record or schedule by id. The lookup appends nothing, so it works even if the disk is full. */
-  pending(name: string, id: string, { subject, signal }: WorkCaller): Promise<Found | undefined> {
-    return this.#counted(subject, async () => {
+  pending(name: string, id: string, caller: WorkCaller): Promise<Found | undefined> {
+    const { signal } = caller;
+    return this.#counted(caller, async () => {
       // Prevent a stale read: if this server was deposed, it finds out during the barrier, and the lookup below fails.
       await this.deps.topics.readBarrier(signal);
       const records = (await this.#existing(name))?.records;
@@ -206,7 +214,7 @@ export class Delays implements PlanContext {
   }
 
   tryCancel(name: string, id: string, caller: WorkCaller): Promise<boolean> {
-    return this.#counted(caller.subject, async () => {
+    return this.#counted(caller, async () => {
       const topic = await this.#before(caller.subject, () => this.#existing(name));
       return topic !== undefined && this.#amend(topic, keyOf(id), caller, "cancel");
     });
@@ -214,7 +222,7 @@ export class Delays implements PlanContext {
 
   /** Cancels the delayed job with this receipt. Resolves with false if it is not pending. */
   cancelJob(name: string, receipt: string, caller: WorkCaller): Promise<boolean> {
-    return this.#counted(caller.subject, async () => {
+    return this.#counted(caller, async () => {
       const job = decodeDelayReceipt(receipt);
       const topic = await this.#before(caller.subject, async () => {
         const existing = await this.#existing(name);
@@ -230,7 +238,7 @@ export class Delays implements PlanContext {
   reschedule(name: string, request: RescheduleRequest, caller: WorkCaller): Promise<boolean> {
     const { id, delayMs, atMs } = request;
     const time = { delayMs, atMs };
-    return this.#counted(caller.subject, async () => {
+    return this.#counted(caller, async () => {
       const topic = await this.#before(caller.subject, async () => {
         await checkTimes(this.deps, [time]);
         return this.#existing(name);
@@ -243,7 +251,7 @@ export class Delays implements PlanContext {
   /** Appends the given records, which must fit into one entry. Resolves when they are committed. */
   async write(topic: DelayedTopic, attachments: readonly Attachment[]): Promise<void> {
     const plan = (): Plan => ({ attachments, results: [] });
-    await this.#submit({ topic, subject: topic.owner, steps: attachments.length, plan });
+    await this.#submit({ topic, sender: topic.owner, steps: attachments.length, plan });
   }
 
   /**
@@ -350,7 +358,7 @@ export class Delays implements PlanContext {
     await checkScheduled(deps.topics, request, subject);
     const known = this.topics.find(request.topic);
     if (known === undefined) {
-      await this.topics.checks.run(() => checkTimes(deps, changes), subject);
+      await this.topics.checks.run(() => checkTimes(deps, changes), caller);
       // If the topic has never had a delayed record, a cancellation succeeds without appending anything. The read
       // barrier ensures that this decision is not based on a stale topic list.
       await deps.topics.readBarrier();
@@ -369,7 +377,7 @@ export class Delays implements PlanContext {
     const { records, markers } = topic;
     if (changes.some(({ overlap }) => overlap !== undefined)) {
       // Validate first, because a rejected call must not raise the feature level.
-      await this.topics.checks.run(() => checkTimes(deps, changes), subject);
+      await this.topics.checks.run(() => checkTimes(deps, changes), caller);
       await this.topics.allowOverlap(topic);
     }
     if (changes.some(({ dedupeId }) => dedupeId !== undefined)) {
@@ -382,29 +390,29 @@ export class Delays implements PlanContext {
     return topic;
   }
 
-  /** Runs `call`, or rejects it if the authenticated client `subject` has exceeded its share of concurrent calls. */
-  async #counted<T>(subject: string, call: () => Promise<T>): Promise<T> {
-    this.#callShares.add(subject, 1);
+  /** Runs `call`, or rejects it if the client has exceeded its share of concurrent calls. */
+  async #counted<T>(caller: WorkCaller, call: () => Promise<T>): Promise<T> {
+    this.#callShares.add(caller, 1);
     try {
-      if (this.#callShares.admits(subject, 0)) return await call();
+      if (this.#callShares.admits(caller, 0)) return await call();
       const full = limitError(
         "consumer_calls",
         "too many calls for delayed records are queued: try again",
       );
-      throw this.#rejection(full, subject);
+      throw this.#rejection(full, caller);
     } finally {
-      this.#callShares.add(subject, -1);
+      this.#callShares.add(caller, -1);
     }
   }
 
   /**
    * Runs the part of a call that comes before its append. Any error is marked `notAppended`, since nothing was written.
    */
-  async #before<T>(subject: string, steps: () => Promise<T>): Promise<T> {
+  async #before<T>(sender: Sharer, steps: () => Promise<T>): Promise<T> {
     try {
       return await steps();
     } catch (caught) {
-      throw this.#rejection(caught, subject);
+      throw this.#rejection(caught, sender);
     }
   }
 
@@ -412,7 +420,7 @@ export class Delays implements PlanContext {
   #submit(decision: Decision): Promise<readonly PlannedResult[]> {
     return new Promise((resolve, reject) => {
       if (this.topics.closed !== undefined) throw rejectionOf(this.topics.closed);
-      this.#queue.push(decision.subject, { resolve, reject, ...decision });
+      this.#queue.push(decision.sender, { resolve, reject, ...decision });
       this.#requestRound();
     });
   }
@@ -423,7 +431,7 @@ export class Delays implements PlanContext {
         return await this.#submit(decision);
       } catch (caught) {
         if (!(caught instanceof Undecided) || waits === jobLimits.indexWaitsMax) throw caught;
-        await this.#before(decision.subject, () => caught.ready);
+        await this.#before(decision.sender, () => caught.ready);
       }
     }
   }
@@ -448,10 +456,11 @@ export class Delays implements PlanContext {
   async #amend(
     topic: DelayedTopic,
     key: Uint8Array,
-    { subject, signal, isUpkeep = false }: WorkCaller & Pick<Decision, "isUpkeep">,
+    caller: WorkCaller & Pick<Decision, "isUpkeep">,
     change: ((found: Found) => Attachment[]) | "cancel",
     only?: JobName,
   ): Promise<boolean> {
+    const { subject, signal, isUpkeep = false } = caller;
     const { records } = topic;
     const watch = records.lookups.begin(key);
     const decide = async (): Promise<boolean> => {
@@ -478,13 +487,13 @@ export class Delays implements PlanContext {
         return { attachments: attachments ?? [], results: [] };
       };
       const steps = isSchedule ? limits.stepsPerCron : 1;
-      await this.#submit({ topic, subject, plan, steps, isUpkeep });
+      await this.#submit({ topic, sender: caller, plan, steps, isUpkeep });
       return wasPending;
     };
     try {
       await this.#before(subject, () => records.lookups.locate(watch, "any", signal));
       const slots = Math.ceil((watch.last?.sizeBytes || 1) / limits.copiedPendingBytesMin);
-      return await (change === "cancel" ? decide() : this.#copies.run(decide, subject, slots));
+      return await (change === "cancel" ? decide() : this.#copies.run(decide, caller, slots));
     } finally {
       records.lookups.end(watch);
     }
@@ -517,7 +526,7 @@ export class Delays implements PlanContext {
       if (found === undefined || offset === undefined) return { attachments: [], results: [] };
       return { attachments: planOffset(topic, found, attachment.partition, offset), results: [] };
     };
-    void this.#submit({ topic, subject: topic.owner, steps: 1, plan, isUpkeep: true })
+    void this.#submit({ topic, sender: topic.owner, steps: 1, plan, isUpkeep: true })
       .catch(failureOf)
       .then(() => topic.records.lookups.end(watch));
   }
@@ -540,7 +549,7 @@ export class Delays implements PlanContext {
       plan = call.plan();
       checkRoom(entry.room, call, plan);
     } catch (caught) {
-      call.reject(caught instanceof Undecided ? caught : this.#rejection(caught, call.subject));
+      call.reject(caught instanceof Undecided ? caught : this.#rejection(caught, call.sender));
       // Rejecting a cron expression can be slow: for 30 February, the library searches 400 years. Count it as the
       // round's whole work budget, so that further calls wait for the next round.
       return hasCron === true ? limits.delayRoundSteps : steps;
@@ -582,8 +591,8 @@ export class Delays implements PlanContext {
     return steps + expired.length;
   }
 
-  #rejection(caught: unknown, subject: string): ProglogError {
-    return reported(this.deps.observer, rejectionOf(caught), subject);
+  #rejection(caught: unknown, sender: Sharer): ProglogError {
+    return reported(this.deps.observer, rejectionOf(caught), sender);
   }
 }
 

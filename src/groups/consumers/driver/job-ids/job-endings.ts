@@ -148,7 +148,7 @@ export function jobProgressOf(
     async exists(log, offset, subject) {
       const chunk = await readChunk(cache, log, offset, {
         readBytes: limits.headReadBytes,
-        subject,
+        sender: subject,
       });
       const kind = chunk?.recordAt(offset).kind;
       return kind === "record" || kind === "unfit";

@@ -146,14 +146,14 @@ export class JobList {
     start: number,
   ): Promise<number | undefined> {
     const { cache } = this.#host.groups;
-    const { subject, signal } = this.#caller;
+    const { signal } = this.#caller;
     let next = start;
     for (const { from, to } of offsets.within(start, log.stableOffset)) {
       while ((next = Math.max(next, from, log.lowestOffset)) < to) {
         if (this.#isFull) return next;
         signal?.throwIfAborted();
         const readBytes = to - next > 1 ? chunkBytesMax : headReadBytes;
-        const chunk = await readChunk(cache, log, next, { readBytes, subject });
+        const chunk = await readChunk(cache, log, next, { readBytes, sender: this.#caller });
         if (chunk === undefined) continue;
         this.#readBytes += chunk.memoryBytes;
         const candidates = candidatesIn(chunk, offsets, next);

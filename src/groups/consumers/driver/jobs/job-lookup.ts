@@ -267,7 +267,7 @@ export class JobView {
   #readOf(record: Tracked): Read {
     return async () => {
       const { log, offset } = record;
-      const options = { readBytes: limits.headReadBytes, subject: this.#caller.subject };
+      const options = { readBytes: limits.headReadBytes, sender: this.#caller };
       const chunk = await readChunk(this.#groups.cache, log, offset, options);
       const found = chunk?.recordAt(offset);
       if (chunk === undefined || (found?.kind !== "record" && found?.kind !== "unfit")) {

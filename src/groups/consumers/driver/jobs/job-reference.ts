@@ -80,7 +80,7 @@ export class JobReference {
     if (this.#jobId !== undefined || typeof job !== "object") return;
     const { log, offset } = job.letter ?? job;
     if (offset >= log.stableOffset) return;
-    const options = { readBytes: limits.headReadBytes, subject: this.#caller.subject };
+    const options = { readBytes: limits.headReadBytes, sender: this.#caller };
     const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
     const found = chunk instanceof ProglogError ? undefined : chunk?.recordAt(offset);
     if (found?.kind === "record") this.#jobId = jobIdIn(found.record.headers);

@@ -74,7 +74,7 @@ export class Jobs {
   list(key: ConsumerKey, query: JobQuery, caller: JobCaller): Promise<JobPage> {
     const page = (): Promise<JobPage> =>
       new JobList(this.#host, this.#indexes, key, query, caller).page();
-    return this.#watching(key, 1, caller, () => this.#pages.run(page, caller.subject));
+    return this.#watching(key, 1, caller, () => this.#pages.run(page, caller));
   }
 
   /**
@@ -136,14 +136,14 @@ export class Jobs {
   async #watching<T>(
     key: ConsumerKey,
     count: number,
-    { subject, signal }: JobCaller,
+    caller: JobCaller,
     use: () => Promise<T>,
   ): Promise<T> {
     const { topics, observer, isKafkaGroup } = this.#groups.deps;
-    if (!this.#watched.admits(subject, count)) throw reported(observer, tooManyJobs(), subject);
-    this.#watched.add(subject, count);
+    if (!this.#watched.admits(caller, count)) throw reported(observer, tooManyJobs(), caller);
+    this.#watched.add(caller, count);
     try {
-      await topics.readBarrier(signal);
+      await topics.readBarrier(caller.signal);
       if (this.groupOf(key) === undefined && (await isKafkaGroup(key.group))) {
         throw rejected(
           `"${key.group}" is a Kafka group, which stores only offsets: run proglog group describe to see them`,
@@ -151,7 +151,7 @@ export class Jobs {
       }
       return await use();
     } finally {
-      this.#watched.add(subject, -count);
+      this.#watched.add(caller, -count);
     }
   }
 

@@ -8,7 +8,7 @@
  * letter. Jobs below it that have no dead letter are reported as unknown.
  */
 import { abortError, firstIndexWhere, ProglogError } from "#base";
-import type { RecordHeader } from "#base";
+import type { RecordHeader, Sharer } from "#base";
 import type { Group } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { PartitionReader, ReadCaller } from "#server/service";
@@ -62,15 +62,15 @@ export class LetterIndex {
   }
 
   /** Reads the next chunk of the dead-letter topic into the index. Concurrent callers wait for the same read. */
-  readMore(cache: RecordCache, subject: string): Promise<void> {
-    this.#reading ??= this.#read(cache, subject).finally(() => (this.#reading = undefined));
+  readMore(cache: RecordCache, sender: Sharer): Promise<void> {
+    this.#reading ??= this.#read(cache, sender).finally(() => (this.#reading = undefined));
     return this.#reading;
   }
 
-  async #read(cache: RecordCache, subject: string): Promise<void> {
+  async #read(cache: RecordCache, sender: Sharer): Promise<void> {
     const chunk = await readChunk(cache, this.log, this.end, {
       readBytes: limits.chunkBytesMax,
-      subject,
+      sender,
     });
     for (const offset of chunk?.offsets ?? []) {
       const found = offset < this.end ? undefined : chunk?.recordAt(offset);
@@ -155,7 +155,7 @@ export class LetterIndexes {
   ): Promise<void> {
     while (index.end < end) {
       if (caller.signal?.aborted === true) throw abortError(caller.signal);
-      await index.readMore(cache, caller.subject);
+      await index.readMore(cache, caller);
       this.trim(index);
     }
   }

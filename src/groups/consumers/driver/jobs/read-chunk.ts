@@ -1,4 +1,5 @@
 import { ProglogError } from "#base";
+import type { Sharer } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { Chunk } from "../chunk.ts";
 import * as limits from "../limits.ts";
@@ -9,13 +10,13 @@ export async function readChunk(
   cache: RecordCache,
   log: PartitionReader,
   offset: number,
-  { readBytes, subject }: { readonly readBytes: number; readonly subject: string },
+  { readBytes, sender }: { readonly readBytes: number; readonly sender: Sharer },
 ): Promise<Chunk | undefined> {
   for (let attempt = 0; attempt < limits.fetchAttemptsMax; attempt++) {
     if (offset < log.lowestOffset) return undefined;
     const chunk = cache.peek(log, offset);
     if (chunk !== undefined) return chunk;
-    await cache.load(log, offset, readBytes, subject).catch((error: unknown) => {
+    await cache.load(log, offset, readBytes, sender).catch((error: unknown) => {
       if (offset >= log.lowestOffset) throw error;
     });
   }

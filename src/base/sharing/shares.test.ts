@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Sender } from "./sender.ts";
-import { SenderShares } from "./sender-shares.ts";
+import { Shares } from "./shares.ts";
 
-function fill(shares: SenderShares, senders: readonly Sender[]): void {
+function fill(shares: Shares, senders: readonly Sender[]): void {
   for (let round = 0; round < shares.max; round++) {
     for (const sender of senders) if (shares.roomFor(sender) >= 1) shares.add(sender, 1);
   }
@@ -13,7 +13,7 @@ const ten = (senderOf: (name: string) => Sender): Sender[] =>
   Array.from({ length: 10 }, (_, at) => senderOf(String(at)));
 
 test("a greedy connection leaves room for other connections, client ids and principals", () => {
-  const shares = new SenderShares(1_024);
+  const shares = new Shares(1_024, undefined, { isStrict: true });
   const greedy = { subject: "a", clientId: "import", connection: "1" };
   fill(shares, [greedy]);
   assert.equal(shares.of(greedy), 1_024 * (3 / 4) * (7 / 8) * (7 / 8));
@@ -24,7 +24,7 @@ test("a greedy connection leaves room for other connections, client ids and prin
 });
 
 test("more connections do not take the room of another anonymous client id", () => {
-  const shares = new SenderShares(1_024);
+  const shares = new Shares(1_024, undefined, { isStrict: true });
   fill(
     shares,
     ten((connection) => ({ subject: "", clientId: "import", connection })),
@@ -34,7 +34,7 @@ test("more connections do not take the room of another anonymous client id", () 
 });
 
 test("more client ids do not take the room of another principal", () => {
-  const shares = new SenderShares(1_024);
+  const shares = new Shares(1_024, undefined, { isStrict: true });
   fill(
     shares,
     ten((clientId) => ({ subject: "a", clientId })),
@@ -43,7 +43,7 @@ test("more client ids do not take the room of another principal", () => {
 });
 
 test("released amounts are free again", () => {
-  const shares = new SenderShares(1_024);
+  const shares = new Shares(1_024, undefined, { isStrict: true });
   const one = { subject: "a", clientId: "x", connection: "1" };
   const other = { ...one, connection: "2" };
   const before = shares.roomFor(one);
