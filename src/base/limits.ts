@@ -322,6 +322,14 @@ export const scheduleChangesMax = 1_000;
 export const scheduleCronsMax = 10;
 /** The maximum length of a delayed record's id, `dedupeId`, cron expression or time zone. */
 export const scheduleTextBytesMax = 256;
+/**
+ * The client treats a delayed append as safe to retry only if the record is due more than this long after the call's
+ * deadline. The margin allows for clock skew.
+ *
+ * While the record is pending, a retry just replaces it, because both have the same id. Once the record is due, the
+ * server appends it to the topic. A later retry would find nothing to replace, and would schedule a duplicate.
+ */
+export const scheduleRepeatMarginMs = 10_000;
 export const recordDelayMsMax: number = 366 * 24 * 60 * 60_000;
 export const dedupeMsDefault: number = 60 * 60_000;
 export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;

@@ -6,7 +6,7 @@ import { work } from "./consumer.ts";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
 import { prioritiesOf } from "./priorities.ts";
 import { readRecord } from "./read-record.ts";
-import { sendChange } from "./schedule.ts";
+import { changeQueueOf } from "./schedule.ts";
 
 const portsOfClients = new WeakMap<Endpoint, JobPorts>();
 
@@ -18,8 +18,8 @@ export function jobPorts(endpoint: Endpoint): JobPorts {
   const ports: JobPorts = {
     admin,
     jobs: new JobCalls(admin, readerOf(endpoint)),
-    cancel: ({ topic, create }, id, signal) =>
-      sendChange(endpoint, { topic, create }, { id, cancel: true }, signal),
+    changes: changeQueueOf(endpoint),
+    priorities: prioritiesOf(endpoint),
   };
   portsOfClients.set(endpoint, ports);
   return ports;

@@ -76,7 +76,6 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
-import { produceScheduled } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { HttpWholeTopic } from "./whole-topic.ts";
 import { prioritiesOf } from "./priorities.ts";
@@ -309,7 +308,7 @@ export class HttpLog extends TopicJobs {
     }
     if (isScheduled(options, this.#partition.topic, this.#endpoint.warnings)) {
       const target = { ...this.#partition, create: this.#create };
-      return produceScheduled(this.#endpoint, target, record, options);
+      return jobPorts(this.#endpoint).changes.produce(target, record, options);
     }
     this.#endpoint.warnings.ofAppendOptions("produce()", options, PRODUCE_OPTIONS);
     const { expectedOffset, signal } = options;

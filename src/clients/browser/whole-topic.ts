@@ -55,7 +55,6 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
-import { produceScheduled } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { prioritiesOf } from "./priorities.ts";
 
@@ -145,7 +144,7 @@ export class HttpWholeTopic extends TopicJobs {
     }
     if (isScheduled(options, this.#name, this.#endpoint.warnings)) {
       const target = { topic: this.#name, create: this.#create };
-      return produceScheduled(this.#endpoint, target, record, options);
+      return jobPorts(this.#endpoint).changes.produce(target, record, options);
     }
     const appended = this.#append([record], options).then(([first]) => first as PartitionAnswer);
     return withScheduleFields(options, appended);

@@ -10,7 +10,7 @@ export { Admin, type AdminPorts } from "./admin/admin.ts";
 export { delegateAdmin } from "./admin/delegate.ts";
 export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
-export * from "./change-groups.ts";
+export { ChangeQueue } from "./change-queue.ts";
 export type * from "./jobs/job-types.ts";
 export type * from "./jobs/lookup-types.ts";
 export * from "./jobs/jobs.ts";
@@ -25,6 +25,7 @@ export { searchPages } from "./search.ts";
 export { checkTablePartition, openTable, topicEndsOf } from "./table/table.ts";
 export type * from "./table/types.ts";
 export { isTemporary, notDecoded } from "./temporary-failure.ts";
+export { timedOutInQueue } from "./timed-out.ts";
 export {
   type CallToken,
   type TokenSource,

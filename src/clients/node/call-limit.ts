@@ -1,4 +1,4 @@
-import { ProglogError, type Semaphore, unlessAborted } from "#base";
+import { type ProglogError, type Semaphore, unlessAborted } from "#base";
 import { notSent } from "./not-sent.ts";
 
 /**
@@ -28,11 +28,6 @@ export function slotOf(
     void slot.then(() => semaphore.release());
     throw notSent(error);
   });
-}
-
-export function timedOutInQueue(): ProglogError {
-  const message = "the call timed out while queued behind this client's earlier calls";
-  return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
 }
 
 async function releasing<T>(semaphore: Semaphore, call: () => Promise<T>): Promise<T> {

@@ -13,8 +13,15 @@ import {
   Semaphore,
   TestLink,
 } from "#base";
-import { checkRecordBytesMax, laterEnd, type OwnEnd, PriorityTopics } from "#clients/core";
-import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
+import {
+  type ChangeQueue,
+  checkRecordBytesMax,
+  laterEnd,
+  type OwnEnd,
+  PriorityTopics,
+  timedOutInQueue,
+} from "#clients/core";
+import { type AttemptOptions, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Deadline } from "./connection/throttling.ts";
 import { ClientConsumers } from "./consume/consumers.ts";
@@ -23,7 +30,7 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { AnyConnectOptions } from "./options.ts";
 import { PlainAppends } from "./plain/plain-appends.ts";
-import { Schedules } from "./produce/schedules.ts";
+import { changeQueueOf } from "./produce/schedules.ts";
 import { activeTraceHeaders } from "./produce/trace-headers.ts";
 import {
   DEFAULT_RETRY,
@@ -53,7 +60,7 @@ export class Calls {
   readonly followRetry: RetryPolicy;
   readonly plain: PlainAppends;
   readonly consumers: ClientConsumers;
-  readonly schedules: Schedules = new Schedules(this);
+  readonly changes: ChangeQueue;
   /** The producers that have records which are not durable yet. */
   readonly buffering: Set<{ close(): Promise<void> }> = new Set();
   readonly counts: PartitionCounts;
@@ -100,6 +107,7 @@ export class Calls {
     this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, baseLimits.timerMsMax);
     this.slowTimeoutMs =
       options.timeoutMs === undefined ? apiLimits.erasureTimeoutMs : this.timeoutMs;
+    this.changes = changeQueueOf(this);
   }
 
   /** The trace headers for records that are appended now, if any. */

@@ -47,14 +47,6 @@ export const produceRememberedMs = 100_000;
  */
 export const produceIdleMsMax = 60_000;
 /**
- * The client treats a delayed append as safe to retry only if the record is due more than this long after the call's
- * deadline. The margin allows for clock skew.
- *
- * While the record is pending, a retry just replaces it, because both have the same id. Once the record is due, the
- * server appends it to the topic. A later retry would find nothing to replace, and would schedule a duplicate.
- */
-export const scheduleRepeatMarginMs = 10_000;
-/**
  * A timer fires every `freezeCheckIntervalMs` to detect that the process was suspended. If `freezeMsMin` passes between
  * two checks, the client reconnects, because a server drops a connection after ten seconds without a response to a
  * ping.

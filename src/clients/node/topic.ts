@@ -171,8 +171,9 @@ export class Topic extends TopicJobs {
     const result = new Promise<ProduceAnswer | ScheduleAnswer>((resolve) => {
       if (isScheduled(options, this.name, warnings)) {
         this.#calls.unnamed.used(this.#target);
+        const { partition = 0, create } = this.#target;
         resolve(
-          this.#calls.schedules.produce(this.#target, this.#target.partition ?? 0, input, options),
+          this.#calls.changes.produce({ topic: this.name, partition, create }, input, options),
         );
         return;
       }

@@ -3,8 +3,10 @@ import { closable, withFields } from "#base";
 import type { ClosableStream } from "#base";
 import type { AdminPorts } from "../admin/admin.ts";
 import type { SignalOptions } from "../admin/options.ts";
+import type { ChangeQueue, JobTarget } from "../change-queue.ts";
 import { PendingCalls } from "../pending.ts";
 import type { PendingRecord, RescheduleOptions } from "../pending.ts";
+import type { PriorityTopics } from "../priorities.ts";
 import type {
   Job,
   JobInfo,
@@ -21,15 +23,8 @@ import type { JobArgument, JobLookup } from "./lookup-types.ts";
 export interface JobPorts {
   readonly admin: AdminPorts;
   readonly jobs: JobCalls;
-  /** Cancels a delayed record, in order with the client's earlier appends to the topic. */
-  cancel(target: JobTarget, id: string, signal: AbortSignal | undefined): Promise<unknown>;
-}
-
-export interface JobTarget {
-  readonly topic: string;
-  /** The default for a position that names no partition. Undefined for a whole topic. */
-  readonly partition?: number | undefined;
-  readonly create?: boolean | undefined;
+  readonly changes: ChangeQueue;
+  readonly priorities: PriorityTopics;
 }
 
 interface JobHandle extends JobTarget {
@@ -63,7 +58,10 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
   async cancel(id: string, options: SignalOptions = {}): Promise<void> {
     const { ports } = this.#of;
     ports.admin.warnings.ofOptions("cancel()", options, { signal: true });
-    await ports.cancel(this.#of, id, options.signal);
+    const { signal } = options;
+    await ports.priorities.inOrder(this.#of.topic, signal, () =>
+      ports.changes.submit(this.#of, [{ id, cancel: true }], signal),
+    );
   }
 
   /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */

@@ -1,7 +1,7 @@
 import { type BatchResponse, NO_RECORD_MESSAGE, type RequestedTopic } from "#api/codecs";
 import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogError } from "#base";
+import { timedOutInQueue } from "#clients/core";
 import * as baseLimits from "../../../base/limits.ts";
-import { timedOutInQueue } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Deadline } from "../connection/throttling.ts";
 import * as limits from "../limits.ts";

@@ -1,6 +1,6 @@
 import { decodeProduceGroupResult, decodeProduceResponse, encodeProduceGroup } from "#api/codecs";
 import { abortError, type AppendOutcome, onAbort, PendingMap, ProglogError } from "#base";
-import { timedOutInQueue } from "../call-limit.ts";
+import { timedOutInQueue } from "#clients/core";
 import {
   type Connection,
   decodeServerResponse,

@@ -44,10 +44,8 @@ export function jobPorts(calls: Calls): JobPorts {
   const ports: JobPorts = {
     admin,
     jobs: new JobCalls(admin, readerOf(calls)),
-    cancel: ({ topic, create }, id, signal) =>
-      calls.priorities.inOrder(topic, signal, () =>
-        calls.schedules.change({ log: topic, create }, { id, cancel: true }, signal),
-      ),
+    changes: calls.changes,
+    priorities: calls.priorities,
   };
   portsOfClients.set(calls, ports);
   return ports;

@@ -110,7 +110,8 @@ export class WholeTopic extends TopicJobs {
       ) as Promise<TopicProduceAnswer>;
     }
     if (isScheduled(options, this.name, warnings)) {
-      return this.#calls.schedules.produce(this.#target, undefined, input, options);
+      const target = { topic: this.name, create: this.#target.create };
+      return this.#calls.changes.produce(target, input, options);
     }
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
