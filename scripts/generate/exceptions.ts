@@ -135,6 +135,7 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "GroupTopic.settled": { absent: "omitted" },
   "GroupTopic.waits": { absent: "omitted" },
   "EndedJobs.group_missing": { absent: "omitted" },
+  "JobCountsResponse.group_missing": { absent: "omitted" },
   "JobPage.group_missing": { absent: "omitted" },
   "JobReport.attempts": { absent: "omitted" },
   "JobReport.cancelled": { absent: "omitted" },

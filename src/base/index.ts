@@ -28,6 +28,7 @@ export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./records/cold.ts";
 export * from "./configuration.ts";
 export { crc32c } from "./checksums/crc32c.ts";
+export * from "./consumer/cancellable-state.ts";
 export * from "./consumer/delays.ts";
 export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";

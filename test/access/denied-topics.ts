@@ -126,6 +126,11 @@ export const METHOD_ROWS: Partial<Record<ControlMethodName, Row>> = {
   ...methodRow("SkipRecord", ...forWorkers({ offset: 0 })),
   ...methodRow("ChangeGroup", ...forWorkers({ paused: true })),
   ...methodRow("CancelJob", job),
+  ...methodRow("CancelJobs", ({ topic, workers }) => ({
+    log: topic,
+    group: workers,
+    state: "retrying",
+  })),
   ...methodRow("RetryJob", job),
   ...methodRow("AbortTransaction", ({ transactionalId }) => ({ transactionalId })),
 };

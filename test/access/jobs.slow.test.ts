@@ -89,4 +89,15 @@ test("cancelling, retrying and listing jobs", async (t) => {
   assert.match(await ok(`${LIST}waiting&search=WATCH`), /"next_attempt_at_ms".*"job_id":"watcher"/);
   assert.match(await ok(`${STATE}&offset=7`), /"state":"unknown".*"cancelled":true/);
   assert.match(await ok(`${STATE}&job_id=other`), /"unknown"/);
+
+  const COUNTS = "GET /v1/jobs/counts?topic=mail&group=mailer";
+  const cancelling = (state: string) =>
+    allowed("POST /v1/jobs/cancel-all?topic=mail", /"cancelled":\d/, () => ({ group, state }));
+  assert.equal(await allowed(COUNTS, /"waiting":5,"delayed":5,.*"dead":4/), "reader,limited");
+  assert.equal(await cancelling("delayed"), "");
+  assert.equal(await cancelling("waiting"), "reader,limited,ops");
+  assert.equal(await cancelling("dead"), "reader,ops");
+  assert.match(await ok(COUNTS), /"waiting":0,"delayed":5,.*"dead":0/);
+  await ok("POST /v1/jobs/cancel-all?topic=mail", { group, state: "delayed" });
+  assert.match(await ok(COUNTS), /"delayed":0/);
 });

@@ -211,6 +211,29 @@ for (const kind of ["node", "browser"] as const) {
     await assert.rejects(all(jobs.jobs(GROUP, { state: "failed" as never })), /state must be/);
   });
 
+  test(`${kind}: jobs of all priorities are counted and cancelled by state`, async (t) => {
+    const { client, jobs, drain } = await start(t, kind, { priorities: true });
+    await client.createGroup(GROUP, { topic: "jobs" });
+    await jobs.produce(JOB, { jobId: "dead" });
+    await drain(() => assert.fail());
+    await jobs.waitForJob(GROUP, { jobId: "dead" });
+    for (const priority of ["high", "normal", "low"] as const) {
+      await jobs.produce(JOB, { jobId: priority, priority });
+    }
+    await jobs.produce(JOB, { jobId: "later", delayMs: HOUR_MS });
+    const counts = { waiting: 3, delayed: 1, active: 0, retrying: 0, dead: 1 };
+    assert.deepEqual(await jobs.jobCounts(GROUP), counts);
+    const wait = jobs.waitForJob(GROUP, { jobId: "low" });
+    for (const state of ["waiting", "delayed", "retrying", "dead"] as const) {
+      assert.equal(await jobs.cancelJobs(GROUP, { state }), counts[state]);
+    }
+    assert.equal((await wait).state, "cancelled");
+    for (const jobId of ["low", "later"]) await jobs.produce(JOB, { jobId });
+    assert.deepEqual(await drain(), ["low", "later"]);
+    await assert.rejects(jobs.cancelJobs(GROUP, { state: "active" as never }), /must be one of/);
+    await assert.rejects(jobs.cancelJobs("typo", { state: "delayed" }), { code: "UNKNOWN_GROUP" });
+  });
+
   test(`${kind}: delayed and deduplicated jobs have a state, and can be listed and cancelled`, async (t) => {
     const { jobs, drain, list, stateOf } = await start(t, kind);
     const delayed = await jobs.produce(JOB, { delayMs: HOUR_MS });

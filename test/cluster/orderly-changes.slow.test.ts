@@ -76,6 +76,12 @@ const REQUESTS: {
   }),
   CancelJob: async (stage, id) => ({ group: (await stage.group(id)).group, log: TOPIC, offset: 0 }),
   RetryJob: async (stage, id) => ({ group: (await stage.group(id)).group, log: TOPIC, offset: 0 }),
+  CancelJobs: async (stage, id) => ({
+    group: (await stage.group(id)).group,
+    log: TOPIC,
+    state: "waiting",
+  }),
+  GetJobCounts: () => ({ log: TOPIC, group: "jobs" }),
   ListJobs: () => ({ log: TOPIC, group: "jobs", state: "waiting" }),
   ListReaders: () => ({ topics: [TOPIC] }),
   DescribeGroup: (stage, id) => stage.group(id),

@@ -23,7 +23,7 @@ export function needsDenyLines(
   request: Request,
   access: CallAccess,
 ): boolean {
-  const changesJob = name === "CancelJob" || name === "RetryJob";
+  const changesJob = name === "CancelJob" || name === "CancelJobs" || name === "RetryJob";
   if (!changesJob && !changesUnnamedTopics(name, request)) return false;
   const topic = changesJob ? partitionOf(request).topic : request.topic;
   if (!topic) return access.isRestrictedAdministrator;

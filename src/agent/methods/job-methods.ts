@@ -1,5 +1,11 @@
 /** The methods that report and change the state of jobs in a worker group. */
-import { deadTopicOf, ProglogError, UNNAMED_SENDER, withPrincipal } from "#base";
+import {
+  cancellableStateOf,
+  deadTopicOf,
+  ProglogError,
+  UNNAMED_SENDER,
+  withPrincipal,
+} from "#base";
 import type { Sender } from "#base";
 import type { Consumers, JobChanger } from "#groups/consumers/driver";
 import { OPERATIONS } from "#server/service";
@@ -37,6 +43,14 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
     RetryJob: async (request, ...call) => {
       const { jobs, key, caller } = await open(request, ...call);
       return { changed: await jobs.retry(key, request, caller) };
+    },
+    CancelJobs: async (request, ...call) => {
+      const { jobs, key, caller } = await open(request, ...call);
+      return { cancelled: await jobs.cancelAll(key, cancellableStateOf(request.state), caller) };
+    },
+    GetJobCounts: async (request, ...call) => {
+      const { jobs, key, caller, noted } = await open(request, ...call);
+      return noted(await jobs.counts(key, caller));
     },
     ListJobs: async (request, access, signal, sender) => {
       const { jobs, key, caller, noted } = await open(request, access, signal, sender);

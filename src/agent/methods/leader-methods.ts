@@ -223,7 +223,7 @@ export class LeaderMethods implements ClusterControl {
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
     // Only the leader can determine which topics these methods affect. Forward the client's identity, so that the
     // leader can check the client's permissions on those topics.
-    const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
+    const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords", "CancelJobs"].includes(name);
     // Application calls need the client's identity too, because the leader counts them against that client's share.
     const isRestricted = access !== undefined && needsDenyLines(name, request, access);
     const needsCaller =

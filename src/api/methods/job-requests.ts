@@ -1,5 +1,6 @@
 /** Checks the requests about jobs. Each function throws `INVALID_ARGUMENT`. */
-import { checkConsumerName, invalid } from "#base";
+import { cancellableStateOf, checkConsumerName, invalid } from "#base";
+import type { CancelJobsRequest, GetJobCountsRequest } from "#base";
 import type { GetJobStateRequest, JobPosition, ListJobsRequest, WaitForJobsRequest } from "#base";
 import { waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
 
@@ -38,6 +39,17 @@ export function withValidJobQuery(request: ListJobsRequest): ListJobsRequest {
   if (search.length > SEARCH_CHARS_MAX) {
     throw invalid(`"search" must have at most ${SEARCH_CHARS_MAX} characters`);
   }
+  return request;
+}
+
+export function withCancellableState(request: CancelJobsRequest): CancelJobsRequest {
+  checkConsumerName(request.group);
+  cancellableStateOf(request.state);
+  return request;
+}
+
+export function withValidGroup(request: GetJobCountsRequest): GetJobCountsRequest {
+  checkConsumerName(request.group);
   return request;
 }
 

@@ -2,7 +2,13 @@
 import { checkPendingCall, checkQuotaChanges, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
 import { letterRangesMax } from "../../base/limits.ts";
-import { withValidJob, withValidJobQuery, withValidJobs } from "./job-requests.ts";
+import {
+  withCancellableState,
+  withValidGroup,
+  withValidJob,
+  withValidJobQuery,
+  withValidJobs,
+} from "./job-requests.ts";
 
 export type ControlMethodName = keyof ControlMethods;
 
@@ -277,6 +283,16 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     checked: withValidJobQuery,
     http: "GET /v1/jobs",
   },
+  CancelJobs: {
+    scope: "records",
+    permission: "changeGroup",
+    changes: true,
+    slow: true,
+    checked: withCancellableState,
+    http: "POST /v1/jobs/cancel-all",
+    errors: [404, 429],
+  },
+  GetJobCounts: { ...READS_JOBS, checked: withValidGroup, http: "GET /v1/jobs/counts" },
 
   ListTransactions: {
     scope: "cluster",

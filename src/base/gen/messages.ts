@@ -1165,6 +1165,38 @@ export interface JobPage {
   readonly groupMissing?: boolean;
 }
 
+export interface CancelJobsRequest {
+  /** Required. The group name. */
+  readonly group: string;
+  /** Required. One of `waiting`, `delayed`, `retrying` and `dead`, as GetJobCounts counts them. */
+  readonly state: string;
+}
+
+export interface CancelledJobs {
+  /** The number of jobs that the call has stopped. */
+  readonly cancelled: number;
+}
+
+export interface GetJobCountsRequest {
+  /** Required. The group name. */
+  readonly group: string;
+}
+
+export interface JobCountsResponse {
+  /** The jobs that are due, and wait for a worker or for an earlier job with their key. */
+  readonly waiting: number;
+  /** The delayed and postponed jobs, without schedules. */
+  readonly delayed: number;
+  /** The jobs that are leased, or whose results wait. */
+  readonly active: number;
+  /** The jobs that have failed and will run again. */
+  readonly retrying: number;
+  /** The dead letters that were neither redriven nor discarded. */
+  readonly dead: number;
+  /** True if the group does not exist. Its jobs wait until a worker creates it. */
+  readonly groupMissing?: boolean;
+}
+
 export interface ListTransactionsRequest {
   /** Only transactions with records in this topic, and only that topic's partitions. Empty means all topics. */
   readonly inTopic?: string | undefined;
@@ -1656,6 +1688,10 @@ export interface ControlMethods {
   RetryJob: { readonly request: RetryJobRequest; readonly response: JobChange };
   /** Returns one page of a group's jobs in one state. It needs the permission `consume`, for dead jobs also on the dead-letter queue. */
   ListJobs: { readonly request: ListJobsRequest; readonly response: JobPage };
+  /** Stops all of a group's jobs in one state, and leaves running jobs, schedules and later appends alone. It needs the same permission as CancelJob: for delayed jobs also `produce`, and for dead jobs also on the dead-letter queue. If it fails midway, some jobs are cancelled. */
+  CancelJobs: { readonly request: CancelJobsRequest; readonly response: CancelledJobs };
+  /** Counts a group's jobs by state. It needs the permission `consume`. */
+  GetJobCounts: { readonly request: GetJobCountsRequest; readonly response: JobCountsResponse };
   /** Lists open Kafka transactions, oldest first. */
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };
   /** Aborts an open transaction and fences its producer, as the timeout would. */

@@ -311,6 +311,8 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   WaitForJobs: { group: "g", jobs: [{ partition: 1, offset: 2 }], waitMs: 5, log: "orders" },
   CancelJob: { group: "g", jobId: "a", log: "orders" },
   RetryJob: { group: "g", jobId: "a", log: "orders" },
+  CancelJobs: { group: "g", state: "delayed", log: "orders" },
+  GetJobCounts: { group: "g", log: "orders" },
   ListJobs: { group: "g", state: "dead", log: "orders" },
   ListReaders: { topics: ["orders"] },
   DescribeGroup: { group: "readers" },

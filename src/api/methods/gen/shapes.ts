@@ -42,6 +42,8 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   CancelJob: {"request":"CancelJobRequest","response":"JobChange"},
   RetryJob: {"request":"RetryJobRequest","response":"JobChange"},
   ListJobs: {"request":"ListJobsRequest","response":"JobPage"},
+  CancelJobs: {"request":"CancelJobsRequest","response":"CancelledJobs"},
+  GetJobCounts: {"request":"GetJobCountsRequest","response":"JobCountsResponse"},
   ListTransactions: {"request":"ListTransactionsRequest","response":"ListTransactionsResponse"},
   AbortTransaction: {"request":"AbortTransactionRequest","response":"AbortTransactionResponse"},
   ListClients: {"request":"ListClientsRequest","response":"ClientList"},
@@ -711,6 +713,26 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [1, "jobs", "message", { message: "ListedJob", isList: true }],
     [2, "next", "string"],
     [3, "group_missing", "bool", { absent: "omitted" }],
+  ],
+  "CancelJobsRequest": [
+    [1, "group", "string", { isRequired: true }],
+    [2, "state", "string", { isRequired: true }],
+    [10, "log", "string"],
+  ],
+  "CancelledJobs": [
+    [1, "cancelled", "uint64"],
+  ],
+  "GetJobCountsRequest": [
+    [1, "group", "string", { isRequired: true }],
+    [10, "log", "string"],
+  ],
+  "JobCountsResponse": [
+    [1, "waiting", "uint64"],
+    [2, "delayed", "uint64"],
+    [3, "active", "uint64"],
+    [4, "retrying", "uint64"],
+    [5, "dead", "uint64"],
+    [6, "group_missing", "bool", { absent: "omitted" }],
   ],
   "ListTransactionsRequest": [
     [1, "in_topic", "string", { json: "topic" }],

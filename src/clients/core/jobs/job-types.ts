@@ -1,5 +1,5 @@
 /** The public types of the calls about jobs. */
-import type { JobState, RecordHeader, ValueReader } from "#base";
+import type { CancellableState, JobState, RecordHeader, ValueReader } from "#base";
 import type { SignalOptions } from "../admin/options.ts";
 
 /** Where a job's record is. */
@@ -86,6 +86,23 @@ export interface JobsOptions<State extends ListedState = ListedState> extends Si
   readonly state: State;
   /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
   readonly search?: string | undefined;
+}
+
+export interface CancelJobsOptions extends SignalOptions {
+  /** The jobs to stop, as {@link JobCounts} counts them. */
+  readonly state: CancellableState;
+}
+
+/** The number of a group's jobs in each state. */
+export interface JobCounts {
+  /** The jobs that are due, and wait for a worker or for an earlier job with their key. */
+  readonly waiting: number;
+  /** The delayed and postponed jobs, without schedules. `jobState` and `jobs()` call them waiting. */
+  readonly delayed: number;
+  readonly active: number;
+  readonly retrying: number;
+  /** The dead letters that were neither redriven nor discarded. */
+  readonly dead: number;
 }
 
 /** The record of a listed job. A dead or redriven job has the headers of its dead letter. */

@@ -1,6 +1,7 @@
 /** The topic methods that report, list, cancel and retry the jobs of a worker group. */
 import {
   abortError,
+  cancellableStateOf,
   checkConsumerName,
   checkSignal,
   deadTopicOf,
@@ -25,7 +26,9 @@ import { checkOptions } from "../admin/options.ts";
 import type { SignalOptions } from "../admin/options.ts";
 import { streamOf } from "../reads.ts";
 import type {
+  CancelJobsOptions,
   Job,
+  JobCounts,
   JobInfo,
   JobRecord,
   JobReference,
@@ -105,6 +108,24 @@ export class JobCalls {
     }
     return (await this.#ports.call(method, { log: of.topic, group, ...job }, options.signal))
       .changed;
+  }
+
+  async cancelAll(log: string, group: string, options: CancelJobsOptions): Promise<number> {
+    checkOptions("cancelJobs()", options, { state: true, signal: true });
+    checkConsumerName(group);
+    const request = { log, group, state: cancellableStateOf(options.state) };
+    return (await this.#ports.call("CancelJobs", request, options.signal)).cancelled;
+  }
+
+  async counts(log: string, group: string, options: SignalOptions): Promise<JobCounts> {
+    checkOptions("jobCounts()", options, { signal: true });
+    checkConsumerName(group);
+    const request = { log, group };
+    const { waiting, delayed, active, retrying, dead } = await this.#missing.watch(
+      request,
+      this.#ports.call("GetJobCounts", request, options.signal),
+    );
+    return { waiting, delayed, active, retrying, dead };
   }
 
   list<State extends ListedState>(

@@ -8,7 +8,9 @@ import { PendingCalls } from "../pending.ts";
 import type { PendingRecord, RescheduleOptions } from "../pending.ts";
 import type { PriorityTopics } from "../priorities.ts";
 import type {
+  CancelJobsOptions,
   Job,
+  JobCounts,
   JobInfo,
   JobRecord,
   JobReference,
@@ -120,6 +122,33 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
    */
   cancelJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
     return this.#jobs.change("CancelJob", this.#of, group, job, options);
+  }
+
+  /**
+   * Stops all of the group's jobs in one state, in all partitions, and resolves with their number. Running jobs,
+   * schedules and later appends are left alone. Dead jobs are discarded, and delayed ones are cancelled for all groups.
+   * A call that fails midway has stopped some jobs, and is not retried automatically.
+   *
+   * @throws `UNKNOWN_GROUP` if the group does not exist.
+   * @example
+   * ```ts
+   * const stopped = await client.topic("mails").cancelJobs("senders", { state: "waiting" });
+   * ```
+   */
+  cancelJobs(group: string, options: CancelJobsOptions): Promise<number> {
+    return this.#jobs.cancelAll(this.#of.topic, group, options);
+  }
+
+  /**
+   * Counts the group's jobs by state, in all partitions, without reading the backlog.
+   *
+   * @example
+   * ```ts
+   * const { waiting, dead } = await client.topic("mails").jobCounts("senders");
+   * ```
+   */
+  jobCounts(group: string, options: SignalOptions = {}): Promise<JobCounts> {
+    return this.#jobs.counts(this.#of.topic, group, options);
   }
 
   /** Redrives a dead job, or runs a retrying one now. Resolves with whether it did. */

@@ -3,6 +3,7 @@
  * offset as a gap, like those of compaction, so cursors, scans and runs need no special case.
  */
 import { limitError } from "#base";
+import type { GroupRange } from "#base";
 import { finish, lowestOf, requeue } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { OffsetSet } from "./offset-set.ts";
@@ -20,24 +21,34 @@ const hidden = new WeakMap<OffsetSet, WeakMap<KeyRange, KeyRange>>();
  * `makeRoomToCancel` first.
  */
 export function cancel(source: Source, offset: number, lane: Lane | undefined): void {
-  const { group } = source;
-  const { context } = group;
-  const cancelled = (source.cancelled ??= new OffsetSet());
-  const before = cancelled.ranges.length;
-  const range = { from: offset, to: offset + 1 };
-  cancelled.add(range);
-  hidden.delete(cancelled);
-  context.cancelledRanges.add(group.owner, cancelled.ranges.length - before);
-  context.changes.cancelled(source, range);
-  group.wake();
+  const { context } = source.group;
+  addCancelled(source, { from: offset, to: offset + 1 });
   if (lane === undefined) return;
-  // The late result of an expired lease would otherwise still append the record's outputs.
-  if (offset < lane.leasedTo) lane.endedSerial = (lane.lease?.serial ?? context.serial) - 1;
+  rejectLateResults(lane, offset);
   const isHead = lane.hasHead && lane.from === offset;
   if (isHead) finish(lane, offset + 1, "cancelled");
   else removeLater(lane, offset);
   context.changes.lane(lane);
   if (isHead || lane.count === 0) requeue(lane);
+}
+
+/** Hides the offsets, without changing any lane. */
+export function addCancelled(source: Source, range: GroupRange): void {
+  const { group } = source;
+  const { context } = group;
+  const cancelled = (source.cancelled ??= new OffsetSet());
+  const before = cancelled.ranges.length;
+  cancelled.add(range);
+  hidden.delete(cancelled);
+  context.cancelledRanges.add(group.owner, cancelled.ranges.length - before);
+  context.changes.cancelled(source, range);
+  group.wake();
+}
+
+/** The late result of an expired lease would otherwise still append the outputs of the cancelled record at `offset`. */
+export function rejectLateResults(lane: Lane, offset: number): void {
+  if (offset >= lane.leasedTo) return;
+  lane.endedSerial = (lane.lease?.serial ?? lane.source.group.context.serial) - 1;
 }
 
 function removeLater(lane: Lane, offset: number): void {
@@ -54,46 +65,61 @@ function removeLater(lane: Lane, offset: number): void {
   if (lane.known >= lane.count) source.behind.delete(lane);
 }
 
+/** Ensures that the offset can be stored, or throws `RESOURCE_EXHAUSTED`. */
+export function makeRoomToCancel(source: Source, offset: number, groups: Iterable<Group>): void {
+  const { group } = source;
+  if (adjoinsCancelled(source, { from: offset, to: offset + 1 })) return;
+  if (makeRoomForRange(group, groups, 0)) return;
+  throw limitError(
+    "consumer_cancellations",
+    `the group "${group.name}" cannot store more separate ranges of cancelled jobs: let its workers finish the earlier jobs, or cancel those too`,
+    { details: { retryable: "false" } },
+  );
+}
+
+/** Whether the range would only extend one that is stored. */
+export function adjoinsCancelled({ cancelled }: Source, { from, to }: GroupRange): boolean {
+  return cancelled !== undefined && (cancelled.has(from - 1) || cancelled.has(to));
+}
+
 /**
- * Ensures that the offset can be stored, or throws `RESOURCE_EXHAUSTED`. At a limit, it forgets ranges that have been
+ * Returns whether the group can store another range, and `spare` more. At a limit, it forgets ranges that have been
  * passed: first the group's own, then those of its owner's other groups among `groups`.
  */
-export function makeRoomToCancel(source: Source, offset: number, groups: Iterable<Group>): void {
-  const { group, cancelled } = source;
-  const { context, owner, name } = group;
-  if (cancelled?.has(offset - 1) === true || cancelled?.has(offset + 1) === true) return;
-  const hasShare = (): boolean => context.cancelledRanges.admits(owner, 1);
-  const hasRoom = (): boolean => hasShare() && rangesOf(group) < limits.groupCancelledRangesMax;
-  if (hasRoom()) return;
+export function makeRoomForRange(group: Group, groups: Iterable<Group>, spare: number): boolean {
+  const { context, owner } = group;
+  const hasShare = (): boolean => context.cancelledRanges.admits(owner, 1 + spare);
+  const hasRoom = (): boolean =>
+    hasShare() && rangesOf(group) + spare < limits.groupCancelledRangesMax;
+  if (hasRoom()) return true;
   forgetPassed(group);
   for (const other of groups) {
     if (hasShare() || !context.changes.hasCapacity) break;
     if (other.owner === owner) forgetPassed(other);
   }
-  if (hasRoom()) return;
-  throw limitError(
-    "consumer_cancellations",
-    `the group "${name}" cannot store more separate ranges of cancelled jobs: let its workers finish the earlier jobs, or cancel those too`,
-    { details: { retryable: "false" } },
-  );
+  return hasRoom();
 }
 
 function rangesOf({ sources }: Group): number {
   return sources.reduce((sum, { cancelled }) => sum + (cancelled?.ranges.length ?? 0), 0);
 }
 
-/** Forgets the older half of the ranges that the group will not read again. The outcomes up to there become unknown. */
-function forgetPassed({ sources, context }: Group): void {
+/** Forgets the older half of the ranges that the group will not read again. */
+function forgetPassed({ sources }: Group): void {
   for (const source of sources) {
-    const { cancelled, cursor, outcomes } = source;
-    if (cancelled === undefined) continue;
-    const passed = cancelled.within(0, Math.min(cursor, lowestOf(source)));
-    const below = passed[(passed.length - 1) >> 1]?.to;
-    if (below === undefined) continue;
-    markUnknown(outcomes, below);
-    setCancelled(source, cancelled.within(below, Infinity));
-    context.changes.cancelled(source);
+    if (source.cancelled === undefined) continue;
+    forgetOlderHalf(source, Math.min(source.cursor, lowestOf(source)));
   }
+}
+
+/** Forgets the older half of the ranges below `to`. The outcomes up to there become unknown. */
+export function forgetOlderHalf(source: Source, to: number): void {
+  const passed = source.cancelled?.within(0, to) ?? [];
+  const below = passed[(passed.length - 1) >> 1]?.to;
+  if (below === undefined) return;
+  markUnknown(source.outcomes, below);
+  setCancelled(source, source.cancelled?.within(below, Infinity));
+  source.group.context.changes.cancelled(source);
 }
 
 /** Replaces the source's cancelled offsets in memory. */

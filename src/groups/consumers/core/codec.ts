@@ -11,6 +11,7 @@
  * 5 closed   key
  * 6 controls paused u8 · has choice u8 · [settled ranges · redriven ranges]
  * 7 cancelled replaces u8 · ranges
+ * 8 hidden   key · cancelled to
  * ranges   count · (from · length)…
  * run      count · (offset − the offset before it)…, for the leased records after `from`
  * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
@@ -24,6 +25,8 @@
  *
  * A cancelled item adds to, or replaces, the cancelled offsets of the preceding source item. They last until the source
  * is cleared. The item needs the feature level `CANCEL_LEVEL`.
+ *
+ * A hidden item follows the item of the lane with that key. It needs the feature level `BULK_CANCEL_LEVEL`.
  *
  * Retry policies are stored in a record header, which release 0.3.0 ignores. For each lease that names a worker, the
  * header holds attempts · minimum delay · maximum delay. −1 means unspecified, and −2 means unlimited.
@@ -70,6 +73,7 @@ const ITEM = {
   closed: 5,
   controls: 6,
   cancelled: 7,
+  hidden: 8,
 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
 const FLAGS_KNOWN = 127;
@@ -89,7 +93,8 @@ export function groupBytesMax({ name, topic, owner, choice }: GroupValue): numbe
   return 41 + name.length + topic.length + 3 * owner.length + RANGE_BYTES_MAX * rangesIn(choice);
 }
 
-export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue): number {
+export function laneBytesMax(lane: LaneValue): number {
+  const { error, lease, from, leasedTo, count, cancelledTo = 0 } = lane;
   const { worker = "", requestId = "" } = lease?.grant ?? {};
   // Leased offsets are stored as varint deltas. A delta of n takes at most n bytes, so all deltas together take at most
   // `leasedTo - from` bytes.
@@ -97,8 +102,8 @@ export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue)
     leasedTo > from + 1
       ? 2 + Math.min(leasedTo - from, 8 * count, 8 * baseLimits.runRecordsMax)
       : 0;
-  const bytes =
-    92 + runBytes + (lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length));
+  const leaseBytes = lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length);
+  const bytes = 92 + runBytes + leaseBytes + (cancelledTo > from ? 17 : 0);
   if (error === "") return bytes;
   const textBytes = ERROR_APART.length + Math.min(3 * error.length, baseLimits.laneErrorBytesMax);
   return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
@@ -174,7 +179,7 @@ export class StateWriter {
 
   lane(lane: LaneValue, error: string = lane.error): void {
     const fields = this.#fields;
-    const { lease, from, leasedLater } = lane;
+    const { lease, from, leasedLater, cancelledTo = 0 } = lane;
     const hasTrouble = isTroubled(lane);
     let flags = (lane.hasHead ? FLAG.front : 0) | (lane.isDoomed ? FLAG.doomed : 0);
     if (hasTrouble) flags |= FLAG.trouble;
@@ -192,9 +197,11 @@ export class StateWriter {
     fields.varint(lane.sinceMs);
     if (hasTrouble) this.#trouble(lane, error);
     if (lease !== undefined) this.#lease(lease, from);
-    if (leasedLater === undefined) return;
-    fields.varint(leasedLater.length);
-    leasedLater.forEach((offset, at) => fields.varint(offset - (leasedLater[at - 1] ?? from)));
+    if (leasedLater !== undefined) this.#run(leasedLater, from);
+    if (cancelledTo <= from) return;
+    fields.u8(ITEM.hidden);
+    fields.varint(lane.key);
+    fields.varint(cancelledTo);
   }
 
   closed(key: number): void {
@@ -221,6 +228,12 @@ export class StateWriter {
       }
     }
     return fields.finishAsView();
+  }
+
+  #run(offsets: readonly number[], from: number): void {
+    const fields = this.#fields;
+    fields.varint(offsets.length);
+    offsets.forEach((offset, at) => fields.varint(offset - (offsets[at - 1] ?? from)));
   }
 
   #trouble(lane: LaneValue, error: string): void {
@@ -306,6 +319,10 @@ export function replay(
       const isSame =
         lane.error === ERROR_APART && previous?.from === lane.from && previous.error !== "";
       source.lanes.set(lane.key, isSame ? { ...lane, error: previous.error } : lane);
+    } else if (item === ITEM.hidden && source !== undefined) {
+      const lane = source.lanes.get(fields.varint());
+      if (lane === undefined) throw fields.malformed("hides the records of a missing lane");
+      source.lanes.set(lane.key, { ...lane, cancelledTo: fields.varint() });
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
     } else if (item === ITEM.cancelled && source !== undefined) {

@@ -67,7 +67,7 @@ export function advance(
  * Moves the cursor past offsets that have no record. Deleted or erased records count as skipped. Gaps, such as those
  * left by compaction or aborted transactions, do not.
  */
-function skipTo(source: Source, offset: number, range?: KeyRange): void {
+export function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
   const gaps =
     range === undefined

@@ -456,6 +456,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   lane.count = value.count;
   lane.hasHead = value.hasHead;
   lane.leasedTo = value.leasedTo;
+  lane.cancelledTo = value.cancelledTo ?? 0;
   lane.suspectTo = value.suspectTo;
   lane.endedSerial = value.endedSerial;
   lane.sinceMs = shifted(value.sinceMs, shiftMs);
@@ -467,7 +468,8 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   lane.isDoomed = value.isDoomed;
   for (const offset of value.leasedLater ?? []) keepOffset(lane, offset);
   if (group.order === "key" && lane.known < lane.count) {
-    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasHead ? 1 : 0);
+    const knownTo = (lane.later?.peekLast() ?? lane.from) + (lane.hasHead ? 1 : 0);
+    lane.scanFrom = Math.max(knownTo, lane.cancelledTo);
     source.behind.add(lane);
   }
   if (value.lease === undefined) {

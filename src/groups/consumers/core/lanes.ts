@@ -1,5 +1,5 @@
 /** The life of a lane: it opens, gets records, finishes them, and closes. */
-import { Deque } from "#base";
+import { Deque, firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -30,7 +30,9 @@ export function hasFinished(
   if (source?.cancelled !== undefined && source.cancelled.skip(from) >= to) return true;
   if (source === undefined || source.cursor < to) return false;
   const key = laneKeyOf(source.group, from, hash);
-  if (key >= 0 || to === from + 1) return (source.lanes.get(key)?.from ?? to) >= to;
+  const own = source.lanes.get(key);
+  if (own !== undefined && to === from + 1 && isCancelledIn(own, from)) return true;
+  if (key >= 0 || to === from + 1) return (own?.from ?? to) >= to;
   return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
 }
 
@@ -46,6 +48,23 @@ export function lowestOf({ cursor, lanes, cancelled }: Source): number {
 /** The number of offsets in [`from`, `to`) that are cancelled. */
 export function cancelledIn({ cancelled }: Source, from: number, to: number): number {
   return cancelled === undefined ? 0 : sizeOf(cancelled.within(from, to));
+}
+
+/** The number of the lane's offsets in memory that are below `to`. */
+export function knownBelow({ hasHead, from, later }: Lane, to: number): number {
+  if (!hasHead || from >= to) return 0;
+  return 1 + firstIndexWhere(later?.length ?? 0, (at) => (later?.at(at) as number) >= to);
+}
+
+/** The lane's offset with this index among those in memory. */
+export function knownAt({ from, later }: Lane, at: number): number {
+  return at === 0 ? from : (later?.at(at - 1) as number);
+}
+
+/** Whether a record with the lane's key has left the lane without a cancelled range. See `LaneValue.cancelledTo`. */
+export function isCancelledIn(lane: Lane, offset: number): boolean {
+  if (offset < lane.from || offset >= lane.cancelledTo) return false;
+  return knownBelow(lane, offset + 1) === knownBelow(lane, offset);
 }
 
 export function hasCapacityForLane({ laneCount, context, owner }: Group): boolean {
@@ -109,6 +128,8 @@ export function addRecord(lane: Lane, offset: number): void {
  */
 export function canInsert(lane: Lane, offset: number): boolean {
   if (!lane.hasHead || lane.known >= lane.source.group.context.limits.laneOffsetsMax) return false;
+  // A new leader would not look for the record below `cancelledTo`.
+  if (Math.min(offset, lane.from) < lane.cancelledTo) return false;
   if (offset > lane.from) return offset >= lane.leasedTo;
   return lane.lease === undefined && !isWaiting(lane) && !lane.isSuspect;
 }

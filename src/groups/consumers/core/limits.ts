@@ -99,6 +99,12 @@ export const discardedRangesMax = 64;
  */
 export const groupCancelledRangesMax = 10_000;
 export const allCancelledRangesMax = 200_000;
+/** The most that the ranges of one group add to an entry, when some are forgotten and the others are stored again. */
+export const cancelledRangesBytesMax: number = 160 * KiB;
+/** A bulk cancellation of scattered records leaves this many ranges free, so that single jobs can still be cancelled. */
+export const spareCancelledRanges = 100;
+/** A bulk cancellation sorts this many of the lanes' offsets at a time. */
+export const cancelWindowRecords = 16_384;
 /** The total length of the progress values in memory. Further values are ignored. */
 export const allProgressCharsMax: number = 8_192 * KiB;
 export const progressOverheadChars = 64;

@@ -67,6 +67,7 @@ export class Lane implements LaneValue {
   storedFrom: number | undefined;
   count = 1;
   leasedTo: number;
+  cancelledTo = 0;
   suspectTo = 0;
   endedSerial = 0;
   sinceMs = 0;

@@ -121,6 +121,11 @@ export interface LaneValue {
    * feature level `CONTROLS_LEVEL`.
    */
   readonly leasedLater?: readonly number[] | undefined;
+  /**
+   * With `order: "key"`: the lane's records below this offset are cancelled, except for `from` and `leasedLater`. It is
+   * set only if the group has no room for their ranges, and needs the feature level `BULK_CANCEL_LEVEL`.
+   */
+  readonly cancelledTo?: number;
   /** The lane's records below this offset are suspected of crashing workers, and are leased alone. See `probes.ts`. */
   readonly suspectTo: number;
   /**

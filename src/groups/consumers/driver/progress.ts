@@ -227,7 +227,7 @@ function lagIn(topics: Topics, source: Source | undefined, log: PartitionReader)
   return Math.max(least, unread - cancelledIn(source, from, log.stableOffset)) + pending;
 }
 
-function deadRecordsOf(topics: Topics, group: Group): number {
+export function deadRecordsOf(topics: Topics, group: Group): number {
   const letters = lettersOf(topics, group);
   if (letters === undefined) return 0;
   const all = within([{ from: 0, to: Infinity }], letters.lowestOffset, letters.stableOffset);

@@ -32,6 +32,7 @@ export class DelayedTopics implements DelayHost {
   readonly deps: Dependencies;
   readonly reads: Semaphore = new Semaphore(limits.consumerReadsMax);
   readonly fetches: Semaphore = new Semaphore(limits.fetchingTopicsMax);
+  readonly pages: Semaphore = new Semaphore(limits.delayPagesMax);
   readonly checks: Semaphore = new Semaphore(1);
   readonly markerShares: Shares;
   readonly jobRoom: JobRoom;

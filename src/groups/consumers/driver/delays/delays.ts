@@ -11,6 +11,8 @@
  *     pending-log.ts      performs those scans and reads
  *     lookups.ts          finds a pending record by its id
  *     listing.ts          lists pending records in pages
+ *     counter.ts          counts them
+ *     cancel-all.ts       cancels all of them
  *     occurrences.ts      implements `overlap`, and repairs schedules after the clock was set back
  *
  * Job ids use the same topic and entries. Their code is in `../job-ids`:
@@ -249,9 +251,19 @@ export class Delays implements PlanContext {
   }
 
   /** Appends the given records, which must fit into one entry. Resolves when they are committed. */
-  async write(topic: DelayedTopic, attachments: readonly Attachment[]): Promise<void> {
-    const plan = (): Plan => ({ attachments, results: [] });
-    await this.#submit({ topic, sender: topic.owner, steps: attachments.length, plan });
+  write(topic: DelayedTopic, attachments: readonly Attachment[]): Promise<void> {
+    return this.writePlanned(topic, topic.owner, attachments.length, () => attachments);
+  }
+
+  /** Like `write`, for records that depend on the state when the entry is built. See `Decision.plan`. */
+  async writePlanned(
+    topic: DelayedTopic,
+    sender: Sharer,
+    steps: number,
+    recordsOf: () => readonly Attachment[],
+  ): Promise<void> {
+    const plan = (): Plan => ({ attachments: recordsOf(), results: [] });
+    await this.#submit({ topic, sender, steps, plan });
   }
 
   /**

@@ -41,7 +41,7 @@ export class Listing {
   /** Lists the pending records that are due first. It uses only the in-memory timetable, so it starts no extra scan. */
   async first(signal: AbortSignal | undefined): Promise<DelayedRecords> {
     const log = this.#log;
-    await this.#prepare(signal);
+    await this.prepare(signal);
     const { count, isComplete } = log.table;
     const positions = log.table.earliest((_, listed) => listed < limits.delayedListedMax);
     const committed = positions.filter(({ offset }) => offset < log.reader.highWatermark);
@@ -68,7 +68,7 @@ export class Listing {
     { from: start, limit, onlySchedules }: PageQuery,
     signal?: AbortSignal,
   ): Promise<{ positions: Position[]; next: Due | undefined }> {
-    await this.#prepare(signal);
+    await this.prepare(signal);
     const positions: Position[] = [];
     const take = (from: Due, table: Timetable): Due => {
       positions.push(...table.from(from, limit + 1 - positions.length));
@@ -92,6 +92,13 @@ export class Listing {
     return { positions, next };
   }
 
+  /** Whether a listed record is still pending. Undefined if its part of the index has been evicted since. */
+  isPending(position: Position): boolean | undefined {
+    const { key, offset } = position;
+    const table = this.#tableAt(position, false);
+    return table && table.get(key)?.offset === offset && !this.#log.reader.isErased(offset);
+  }
+
   /** Returns an in-memory timetable that can serve a page starting at `from`, or undefined if a scan is needed. */
   #tableAt(from: Due, onlySchedules: boolean): Timetable | undefined {
     const log = this.#log;
@@ -99,7 +106,8 @@ export class Listing {
     return isBefore(from, table.horizon) ? table : log.windows.find(from, onlySchedules);
   }
 
-  async #prepare(signal: AbortSignal | undefined): Promise<void> {
+  /** Waits until the timetables are loaded, and removes erased records from them. */
+  async prepare(signal: AbortSignal | undefined): Promise<void> {
     const log = this.#log;
     const { reader } = log;
     await log.until(() => log.hasScanned, signal);

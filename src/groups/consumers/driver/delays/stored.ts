@@ -83,6 +83,10 @@ export function decodePending(cursor: RecordCursor): Pending {
   return pendingOf({ headers, value: copy(cursor.value()) });
 }
 
+export function decodeTerms(cursor: RecordCursor): Terms {
+  return (decodeJson(cursor.headers()[0]?.value) as StoredTerms)[0];
+}
+
 /** Reverses `encodePending`. */
 export function pendingOf(stored: RecordInput): Pending {
   const [first, second, ...headers] = stored.headers ?? [];

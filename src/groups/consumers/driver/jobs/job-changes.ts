@@ -186,7 +186,7 @@ function isCancellable({ state }: Finding): boolean {
   return state === "waiting" || state === "retrying";
 }
 
-function check(caller: JobChanger, need: Parameters<JobChanger["rejection"]>[0]): void {
+export function check(caller: JobChanger, need: Parameters<JobChanger["rejection"]>[0]): void {
   const rejection = caller.rejection(need);
   if (rejection !== undefined) throw rejection;
 }

@@ -7,9 +7,10 @@
 import type { JobReport, JobState, LeasedRecord } from "#base";
 import { ProglogError } from "#base";
 import {
+  headStateOf,
   includes,
   indexAt,
-  isPostponed,
+  isCancelledIn,
   laneKeyOf,
   lowestOf,
   NO_KEY,
@@ -196,10 +197,11 @@ export class JobView {
       if (content === "gone") return UNKNOWN;
       key = laneKeyOf(group, offset, content.keyHash);
     }
+    const lane = lanes.get(key);
+    if (lane === undefined || lane.from > offset) return undefined;
+    if (isCancelledIn(lane, offset)) return CANCELLED;
     const mayHaveEnded = (): boolean =>
-      (lanes.get(key)?.from ?? Infinity) > offset || isCancelled();
-    if (mayHaveEnded()) return undefined;
-    const lane = lanes.get(key) as Lane;
+      (lanes.get(key)?.from ?? Infinity) > offset || isCancelled() || isCancelledIn(lane, offset);
     const isLeased = offset < (lane.lease?.to ?? this.#groups.waitingResults.handledTo(lane));
     const place = { source, offset, lane };
     if (!isLeased && isGone()) return UNKNOWN;
@@ -287,10 +289,8 @@ export class JobView {
 }
 
 export function stateOfHead(lane: Lane): JobState {
-  if (lane.from < (lane.lease?.to ?? 0)) return "active";
-  // A job stays active until its dead letter or its outputs are written.
-  if (lane.isDoomed || lane.list === lane.source.group.deferred) return "active";
-  return lane.failures + lane.expiries === 0 || isPostponed(lane) ? "waiting" : "retrying";
+  const state = headStateOf(lane);
+  return state === "delayed" ? "waiting" : state;
 }
 
 function findingOfHead(lane: Lane, isLeased: boolean): Finding {

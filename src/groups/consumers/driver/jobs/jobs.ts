@@ -1,11 +1,20 @@
 import { abortError, limitError, onAbort, Shares, rejected, reported, Semaphore } from "#base";
-import type { JobPage, JobPosition, JobReport, ProglogError } from "#base";
+import type {
+  CancellableState,
+  JobCountsResponse,
+  JobPage,
+  JobPosition,
+  JobReport,
+  ProglogError,
+} from "#base";
 import type { Group } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import * as limits from "../limits.ts";
+import { JobCancellation } from "./job-cancellation.ts";
 import { JobChanges } from "./job-changes.ts";
 import type { JobChanger } from "./job-changes.ts";
+import { jobCountsOf } from "./job-counts.ts";
 import { GroupEndings } from "../job-ids/job-endings.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobList } from "./job-list.ts";
@@ -22,7 +31,7 @@ interface Wait {
   readonly end: (error?: ProglogError) => void;
 }
 
-/** Reports, awaits, lists, cancels and retries jobs. Results reflect everything committed before the call. */
+/** Reports, awaits, lists, counts, cancels and retries jobs. Results reflect everything committed before the call. */
 export class Jobs {
   readonly ends: GroupEndings;
   readonly #groups: ActiveGroups;
@@ -69,6 +78,16 @@ export class Jobs {
       const job = new JobReference(this.#host, key.topic, position, caller);
       return this.#changes.retry({ key, job, caller });
     });
+  }
+
+  /** Resolves with the number of jobs that it has stopped. */
+  cancelAll(key: ConsumerKey, state: CancellableState, caller: JobChanger): Promise<number> {
+    const cancellation = new JobCancellation(this.#host, key, caller);
+    return this.#watching(key, 1, caller, () => cancellation.run(state));
+  }
+
+  counts(key: ConsumerKey, caller: JobCaller): Promise<JobCountsResponse> {
+    return this.#watching(key, 1, caller, () => jobCountsOf(this.#host, key, caller.signal));
   }
 
   list(key: ConsumerKey, query: JobQuery, caller: JobCaller): Promise<JobPage> {

@@ -21,3 +21,8 @@ export const listedHeaderBytes = 16;
 /** How long a retry waits for a later dead letter that occupies its lane, and how often it checks. */
 export const busyLaneWaitMsMax = 3_000;
 export const busyLaneCheckMs = 100;
+
+/** The work of a bulk cancellation in one entry. Looking at one record or lane is one step. */
+export const cancelStepsPerEntry = 32_768;
+/** The number of chunks that a bulk cancellation reads between two entries. */
+export const cancelChunksPerEntry = 4;

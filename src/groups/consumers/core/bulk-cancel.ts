@@ -1,0 +1,347 @@
+/**
+ * Cancels all of a source's records in one state, over as many entries as that needs.
+ *
+ * The records beyond the cursor are one range, which needs no read. Those in lanes are visited in offset order, so that
+ * neighbours share a range even if their keys differ. The log is read only for offsets that are not in memory.
+ *
+ * At the limit on ranges, a record leaves its lane without one, and its outcome becomes unknown. If an earlier record
+ * stays in that lane, `LaneValue.cancelledTo` hides it from the scanner. The unread records exceed the limit instead,
+ * until the last step makes room for their range.
+ */
+import type { GroupRange } from "#base";
+import {
+  addCancelled,
+  adjoinsCancelled,
+  forgetOlderHalf,
+  makeRoomForRange,
+  rejectLateResults,
+} from "./cancel.ts";
+import { RANGE_BYTES_MAX } from "./codec.ts";
+import { skipTo } from "./cursor.ts";
+import type { Budget } from "./cursor.ts";
+import { headStateOf, waitingFrom, wantedIn } from "./job-states.ts";
+import type { JobFacts, UnfinishedState } from "./job-states.ts";
+import { finish, isOpen, knownAt, knownBelow, laneKeyOf, requeue } from "./lanes.ts";
+import * as limits from "./limits.ts";
+import { markUnknown } from "./outcomes.ts";
+import { indexAt } from "./records.ts";
+import type { KeyRange, SourceRecords } from "./records.ts";
+import { scanFor } from "./scanner.ts";
+import type { Group, Lane, Source } from "./state.ts";
+
+/** The circumstances of one entry. */
+export interface CancelStep extends JobFacts, Budget {
+  recordsOf(source: Source): SourceRecords;
+  allGroups(): Iterable<Group>;
+  /** Whether the log's feature level allows `LaneValue.cancelledTo`. */
+  readonly mayHideRecords: boolean;
+}
+
+/** Why a step has ended. `paused` needs another entry, `level` needs `mayHideRecords`, and a number is an offset to read. */
+export type CancelStop = "done" | "paused" | "level" | number;
+
+interface Queued {
+  readonly lane: Lane;
+  readonly offset: number;
+}
+
+/** The records that leave a lane together: all that it has in [`from`, `to`). */
+interface Removal {
+  readonly from: number;
+  to: number;
+  count: number;
+  /** The offset after the last of them that has no cancelled range, or 0. */
+  unlistedTo: number;
+}
+
+export class BulkCancel {
+  readonly source: Source;
+  /** The number of records that have been cancelled so far. */
+  count = 0;
+  readonly #state: Exclude<UnfinishedState, "active">;
+  readonly #end: number;
+  /** For `delayed` and `retrying`: the records that had the state at the start, and have not been visited. */
+  #heads: Queued[];
+  /** For `waiting`: the lanes' records below this offset have been visited. */
+  #next = 0;
+  #hasPassedEnd = false;
+  #exceedsLimit = false;
+
+  /** Records from `end` on are left alone. */
+  constructor(source: Source, state: Exclude<UnfinishedState, "active">, end: number) {
+    this.source = source;
+    this.#state = state;
+    this.#end = end;
+    this.#heads = (state === "waiting" ? [] : [...source.lanes.values()])
+      .filter((lane) => lane.from < end && headStateOf(lane) === state)
+      .map((lane) => ({ lane, offset: lane.from }))
+      .sort(byOffset);
+  }
+
+  /** Call it while the entry has capacity. */
+  step(step: CancelStep): CancelStop {
+    if (this.#state !== "waiting") return this.#cancelHeads(step);
+    const { group, lanes } = this.source;
+    const span = group.order === "partition" ? lanes.get(0) : undefined;
+    if (span !== undefined) this.#cancelSpan(span, step);
+    if (span !== undefined && isOpen(span)) return "done";
+    // This happens only once, because a later redrive can move the cursor back.
+    this.#hasPassedEnd ||= this.#cancelUnread(step);
+    if (!this.#hasPassedEnd) return "level";
+    const stop = this.#cancelQueued(step);
+    return stop === "done" && this.#exceedsLimit ? this.#returnToLimit() : stop;
+  }
+
+  #cancelHeads(step: CancelStep): CancelStop {
+    const heads = this.#heads.filter(
+      ({ lane, offset }) =>
+        isOpen(lane) && lane.from === offset && headStateOf(lane) === this.#state,
+    );
+    const { taken } = this.#take(heads, step);
+    this.#heads = heads.slice(taken);
+    return this.#heads.length === 0 ? "done" : "paused";
+  }
+
+  /** Returns false, and cancels nothing, if it needs `mayHideRecords`. */
+  #cancelUnread(step: CancelStep): boolean {
+    const { source } = this;
+    const { group, lanes } = source;
+    if (source.cursor >= this.#end) return true;
+    skipTo(source, Math.min(step.recordsOf(source).lowest, this.#end));
+    const ranges = wantedIn(source, source.cursor, this.#end);
+    const added = ranges.filter((range) => !adjoinsCancelled(source, range)).length;
+    this.#exceedsLimit = added > 0 && !makeRoomForRange(group, step.allGroups(), added - 1);
+    const hasKeys = (): boolean => [...lanes.keys()].some((key) => key >= 0);
+    if (this.#exceedsLimit && !step.mayHideRecords && hasKeys()) return false;
+    this.count += step.countRecords(source, ranges);
+    for (const range of ranges) addCancelled(source, range);
+    source.cursor = this.#end;
+    group.context.changes.source(source);
+    group.wake();
+    return true;
+  }
+
+  /** No lane has waiting records below the end any more. Once each lane stores that, none needs the ranges there. */
+  #returnToLimit(): CancelStop {
+    const { lanes, group } = this.source;
+    const { changes } = group.context;
+    const end = this.#end;
+    for (const lane of lanes.values()) {
+      if (group.order !== "key" || lane.key < 0 || Math.max(lane.from, lane.cancelledTo) >= end)
+        continue;
+      if (!changes.hasCapacity) return "paused";
+      lane.cancelledTo = end;
+      changes.lane(lane);
+    }
+    if (!changes.hasCapacity) return "paused";
+    forgetOlderHalf(this.source, end);
+    return "done";
+  }
+
+  /**
+   * With `order: "partition"`, the cursor cannot move while the lane is open, so its ranges may exceed the limit. They
+   * cannot accumulate, because the lane passes them in order, and passed ranges are forgotten.
+   */
+  #cancelSpan(lane: Lane, step: CancelStep): void {
+    const { source } = lane;
+    const { group, cursor } = source;
+    const from = waitingFrom(lane, step);
+    if (from >= this.#end) return;
+    const isHeadWaiting = from === lane.from;
+    const ranges = wantedIn(source, Math.max(from, step.recordsOf(source).lowest), this.#end);
+    this.count += step.countRecords(source, ranges);
+    makeRoomForRange(group, step.allGroups(), 0);
+    // The lane's deleted records are cancelled too, or it would count them as skipped later.
+    for (const range of [...wantedIn(source, from, Math.min(cursor, this.#end)), ...ranges]) {
+      addCancelled(source, range);
+    }
+    rejectLateResults(lane, from);
+    if (isHeadWaiting) finish(lane, Math.min(this.#end, cursor), "cancelled");
+    recount(lane, step);
+    if (isHeadWaiting) requeue(lane);
+  }
+
+  #cancelQueued(step: CancelStep): CancelStop {
+    const { source } = this;
+    const { changes } = source.group.context;
+    while (step.steps > 0 && changes.hasCapacity) {
+      const records = step.recordsOf(source);
+      const behind = furthestBehind(source);
+      const scanFrom = behind?.scanFrom ?? Infinity;
+      step.steps -= 1 + source.behind.size;
+      // The scanner finds nothing below `#next`, but it notes the records that were deleted or erased there.
+      if (behind !== undefined && scanFrom < this.#next) {
+        if (!scanFor(behind, records, step)) return behind.scanFrom;
+        // Only a concurrent redrive can have filled the lane with other records.
+        if (!source.behind.has(behind) || behind.scanFrom > scanFrom) continue;
+        this.#exceedsLimit = false;
+        return "done";
+      }
+      if (this.#next >= this.#end) return this.#dropMissing(records, step);
+      const knownTo = Math.max(scanFrom, records.lowest);
+      const range = this.#next < knownTo ? undefined : records.keysAt(this.#next, "peek");
+      if (this.#next >= knownTo && range === undefined) return this.#next;
+      const { queued, to } = this.#waitingBelow(Math.min(range?.to ?? knownTo, this.#end), step);
+      if (range !== undefined) queued.push(...unknownIn(source, range, this.#next, to));
+      step.steps -= source.lanes.size + queued.length;
+      const { taken, needsLevel } = this.#take(queued.sort(byOffset), step);
+      this.#next = queued[taken]?.offset ?? to;
+      if (needsLevel) return "level";
+    }
+    return "paused";
+  }
+
+  /** Closes the lanes that only count records which no longer exist. They would hold back retention. */
+  #dropMissing(records: SourceRecords, step: CancelStep): CancelStop {
+    const { behind, cursor, group } = this.source;
+    for (const lane of behind) {
+      if (!group.context.changes.hasCapacity) return "paused";
+      if (lane.scanFrom >= cursor) scanFor(lane, records, step);
+    }
+    return "done";
+  }
+
+  /** Lists the waiting records in memory from `#next` up to `to`, which is `end` unless there are too many. */
+  #waitingBelow(end: number, facts: JobFacts): { queued: Queued[]; to: number } {
+    const lanes: { readonly lane: Lane; readonly first: number }[] = [];
+    let from = end;
+    for (const lane of this.source.lanes.values()) {
+      const first = knownBelow(lane, Math.max(this.#next, waitingFrom(lane, facts)));
+      if (first >= lane.known || knownAt(lane, first) >= end) continue;
+      lanes.push({ lane, first });
+      from = Math.min(from, knownAt(lane, first));
+    }
+    const countBelow = (to: number): number =>
+      lanes.reduce((sum, { lane, first }) => sum + Math.max(0, knownBelow(lane, to) - first), 0);
+    let to = end;
+    for (let count = countBelow(to); count > limits.cancelWindowRecords; count = countBelow(to)) {
+      to = from + Math.ceil((to - from) * Math.min(1 / 2, limits.cancelWindowRecords / count));
+    }
+    const queued: Queued[] = [];
+    for (const { lane, first } of lanes) {
+      const last = knownBelow(lane, to);
+      for (let at = first; at < last; at++) queued.push({ lane, offset: knownAt(lane, at) });
+    }
+    return { queued, to };
+  }
+
+  /** Cancels the first `taken` of these records, which must be in offset order. */
+  #take(queued: readonly Queued[], step: CancelStep): { taken: number; needsLevel: boolean } {
+    const { source } = this;
+    const fitting = reserveEntry(source, queued);
+    const removals = new Map<Lane, Removal>();
+    let hasRoom = true;
+    let taken = 0;
+    runs: for (const range of runsOf(queued.slice(0, fitting))) {
+      const adjoins = adjoinsCancelled(source, range);
+      hasRoom &&=
+        adjoins || makeRoomForRange(source.group, step.allGroups(), limits.spareCancelledRanges);
+      const isListed = adjoins || hasRoom;
+      if (isListed) addCancelled(source, range);
+      for (let offset = range.from; offset < range.to; offset++) {
+        const { lane } = queued[taken] as Queued;
+        const removal = removals.get(lane) ?? { from: offset, to: 0, count: 0, unlistedTo: 0 };
+        if (!isListed && !step.mayHideRecords && keepsHead(lane, removal)) break runs;
+        removals.set(lane, removal);
+        removal.to = offset + 1;
+        removal.count += 1;
+        if (!isListed) removal.unlistedTo = offset + 1;
+        taken += 1;
+      }
+    }
+    for (const [lane, removal] of removals) remove(lane, removal, step);
+    this.count += taken;
+    return { taken, needsLevel: taken < fitting };
+  }
+}
+
+function byOffset(one: Queued, other: Queued): number {
+  return one.offset - other.offset;
+}
+
+function furthestBehind({ behind }: Source): Lane | undefined {
+  let furthest: Lane | undefined;
+  for (const lane of behind) if (lane.scanFrom < (furthest?.scanFrom ?? Infinity)) furthest = lane;
+  return furthest;
+}
+
+/** The records in [`from`, `to`) that belong to a lane, but whose offsets are not in memory. All are waiting. */
+function unknownIn(source: Source, range: KeyRange, from: number, to: number): Queued[] {
+  const queued: Queued[] = [];
+  for (let at = indexAt(range, from); (range.offsets[at] ?? to) < to; at++) {
+    const offset = range.offsets[at] as number;
+    const lane = source.lanes.get(laneKeyOf(source.group, offset, range.keys[at] as number));
+    if (lane !== undefined && source.behind.has(lane) && offset >= lane.scanFrom) {
+      queued.push({ lane, offset });
+    }
+  }
+  return queued;
+}
+
+/** Returns how many of the records fit into the entry, with their lanes and ranges. At least one does. */
+function reserveEntry({ group }: Source, queued: readonly Queued[]): number {
+  const { changes } = group.context;
+  let rangeBytes = 0;
+  for (const [at, { lane, offset }] of queued.entries()) {
+    const bytes = changes.bytes + changes.attachedBytes + rangeBytes;
+    if (at > 0 && bytes >= limits.stateEntryBytes - limits.cancelledRangesBytesMax) return at;
+    if (lane.changedBytes === 0) changes.lane(lane);
+    if (queued[at - 1]?.offset !== offset - 1) rangeBytes += 2 * RANGE_BYTES_MAX;
+  }
+  return queued.length;
+}
+
+function runsOf(queued: readonly Queued[]): GroupRange[] {
+  const runs: { from: number; to: number }[] = [];
+  for (const { offset } of queued) {
+    const last = runs.at(-1);
+    if (last?.to === offset) last.to += 1;
+    else runs.push({ from: offset, to: offset + 1 });
+  }
+  return runs;
+}
+
+/** With `order: "partition"`, `finish` only estimates the count, and can leave a lane open that has no record. */
+function recount(lane: Lane, facts: JobFacts): void {
+  const { source } = lane;
+  const left = wantedIn(source, lane.from, source.cursor);
+  const count = left.length === 0 ? 0 : Math.max(1, facts.countRecords(source, left));
+  source.pending += count - lane.count;
+  lane.count = count;
+  lane.hasHead = count > 0;
+  source.group.context.changes.lane(lane);
+}
+
+function keepsHead(lane: Lane, { from }: Removal): boolean {
+  return lane.hasHead && lane.from < from;
+}
+
+function remove(lane: Lane, removal: Removal, facts: JobFacts): void {
+  const { from, to, unlistedTo } = removal;
+  const { source, later } = lane;
+  const { context } = source.group;
+  const isHeadKept = keepsHead(lane, removal);
+  const isHeadRemoved = lane.hasHead && !isHeadKept;
+  rejectLateResults(lane, from);
+  const kept: number[] = [];
+  while (later !== undefined && (later.peek() ?? to) < to) {
+    const offset = later.shift() as number;
+    if (offset < from) kept.push(offset);
+    else context.offsetsKept -= 1;
+  }
+  for (const offset of kept.reverse()) later?.unshift(offset);
+  const followers = Math.min(removal.count - Number(isHeadRemoved), lane.count - lane.known);
+  lane.count -= followers;
+  source.pending -= followers;
+  if (isHeadRemoved) finish(lane, from + 1, "cancelled");
+  if (source.group.order === "partition") recount(lane, facts);
+  if (unlistedTo > 0) {
+    markUnknown(source.outcomes, unlistedTo);
+    lane.scanFrom = Math.max(lane.scanFrom, unlistedTo);
+    if (isHeadKept) lane.cancelledTo = Math.max(lane.cancelledTo, unlistedTo);
+    else if (!lane.hasHead) lane.from = Math.max(lane.from, unlistedTo);
+  }
+  if (lane.known >= lane.count) source.behind.delete(lane);
+  context.changes.lane(lane);
+  if (isHeadRemoved || lane.count === 0) requeue(lane);
+}

@@ -1,0 +1,210 @@
+/**
+ * Cancels all of a group's jobs in one state. The ends of the partitions are fixed when the call arrives, and the work
+ * is spread over entries, so workers and other groups continue meanwhile.
+ */
+import { BULK_CANCEL_LEVEL, CANCEL_LEVEL, ProglogError, throwIfAborted } from "#base";
+import type { CancellableState } from "#base";
+import { BulkCancel } from "#groups/consumers/core";
+import type { CancelStep, CancelStop, Group, Source } from "#groups/consumers/core";
+import { failureOf, rejectionOf } from "#server/service";
+import type { ConsumerKey } from "#server/service";
+import { allowControls, findGroup, ownLetters, settleLetters } from "../controls.ts";
+import { lettersOf } from "../dead-topics.ts";
+import { cancelDelayed } from "../delays/cancel-all.ts";
+import { logOf } from "../gone-heads.ts";
+import { chunkBytesMax, fetchAttemptsMax } from "../limits.ts";
+import { partitionsOf } from "../progress.ts";
+import { check } from "./job-changes.ts";
+import type { JobChanger } from "./job-changes.ts";
+import { factsOf } from "./job-counts.ts";
+import type { JobHost } from "./job-host.ts";
+import { keepsChanging } from "./job-lookup.ts";
+import * as limits from "./limits.ts";
+import { readChunk } from "./read-chunk.ts";
+
+/** Where the topic's partitions, dead letters, redriven letters and pending records ended when the call arrived. */
+interface Ends {
+  readonly group: Group;
+  readonly partitions: readonly number[];
+  readonly letters: { readonly topicId: number; readonly end: number } | undefined;
+  readonly redrive: { readonly topicId: number; readonly end: number };
+  readonly delayed: number;
+}
+
+/** Serves one call. */
+export class JobCancellation {
+  readonly #host: JobHost;
+  readonly #key: ConsumerKey;
+  readonly #caller: JobChanger;
+  readonly #ends: Ends | undefined;
+  /** The jobs whose cancellation is committed. */
+  #count = 0;
+  /** Whether an entry with a cancellation has been built. It may be committed even if the call fails. */
+  #hasBegun = false;
+
+  constructor(host: JobHost, key: ConsumerKey, caller: JobChanger) {
+    this.#host = host;
+    this.#key = key;
+    this.#caller = caller;
+    const group = host.groups.find(key.group, key.topic);
+    this.#ends = group && endsOf(host, group);
+  }
+
+  /** Resolves with the number of jobs that it has stopped. */
+  async run(state: CancellableState): Promise<number> {
+    try {
+      check(this.#caller, "group");
+      if (state === "delayed") check(this.#caller, "delayed");
+      if (state === "dead") check(this.#caller, "letters");
+      const ends = this.#ends ?? endsOf(this.#host, findGroup(this.#host.groups, this.#key));
+      if (state === "dead") await this.#discard(ends);
+      else await this.#cancelQueued(ends, state);
+      if (state === "delayed") await this.#cancelDelayed(ends);
+      return this.#count;
+    } catch (caught) {
+      throw this.#hasBegun ? interrupted(failureOf(caught), this.#count) : rejectionOf(caught);
+    }
+  }
+
+  async #discard({ group, letters }: Ends): Promise<void> {
+    const { groups } = this.#host;
+    if (ownLetters(groups, group) === undefined || letters === undefined) return;
+    const discard = [{ from: 0, to: letters.end }];
+    await allowControls(this.#host);
+    this.#count += await this.#command(group, () => {
+      if (ownLetters(groups, group)?.topicId !== letters.topicId) return 0;
+      const { discarded } = settleLetters(groups, group, { discard });
+      this.#hasBegun = discarded > 0;
+      return discarded;
+    });
+  }
+
+  async #cancelDelayed({ group, delayed: end }: Ends): Promise<void> {
+    const { delays } = this.#host;
+    const topic = delays.topics.find(group.topic);
+    if (topic?.source.id !== group.topicId) return;
+    const onCommit = (count: number): void => void (this.#count += count);
+    try {
+      await cancelDelayed(delays, topic, end, this.#caller, onCommit);
+    } catch (caught) {
+      this.#hasBegun = this.#count > 0 || !failureOf(caught).notAppended;
+      throw caught;
+    }
+  }
+
+  async #cancelQueued(ends: Ends, state: Exclude<CancellableState, "dead">): Promise<void> {
+    const { group, partitions, redrive } = ends;
+    const { epoch, dead } = group;
+    await this.#requireLevel(CANCEL_LEVEL, "a cancelled job");
+    let tasks: BulkCancel[] | undefined;
+    const isCurrent = ({ source }: BulkCancel): boolean =>
+      // After a reset, the jobs that are waiting are not those that the caller meant.
+      group.epoch === epoch && (source !== dead || dead.redriveTopicId === redrive.topicId);
+    const advance = (): Progress => {
+      if (tasks === undefined) {
+        this.#host.groups.core.grow(group, partitions.length);
+        tasks = partitions.map(
+          (end, at) => new BulkCancel(group.partitions[at] as Source, state, end),
+        );
+        const end = Math.min(redrive.end, dead.redriveTo);
+        if (end > 0) tasks.push(new BulkCancel(dead, state, end));
+      }
+      const progress = this.#step(tasks.filter(isCurrent));
+      tasks = progress.unfinished;
+      return progress;
+    };
+    for (let misses = 0, lastRead = -1; tasks?.length !== 0;) {
+      const { count, missing, needsLevel } = await this.#command(group, advance);
+      this.#count += count;
+      if (needsLevel) await this.#requireLevel(BULK_CANCEL_LEVEL, "many scattered cancellations");
+      misses = count === 0 && missing?.offset === lastRead ? misses + 1 : 0;
+      lastRead = missing?.offset ?? -1;
+      if (misses === fetchAttemptsMax) throw keepsChanging();
+      if (missing !== undefined) await this.#read(missing.source, missing.offset);
+    }
+  }
+
+  /** Every source gets its first step before any is read, so that workers stop receiving its unread jobs early. */
+  #step(tasks: readonly BulkCancel[]): Progress {
+    const { groups } = this.#host;
+    const { core, deps } = groups;
+    const step: CancelStep = {
+      ...factsOf(groups),
+      steps: limits.cancelStepsPerEntry,
+      recordsOf: (source) => groups.use(source.group).records.of(source),
+      allGroups: () => core.all(),
+      mayHideRecords: (deps.topics.featureLevel ?? Infinity) >= BULK_CANCEL_LEVEL,
+    };
+    const progress: Progress = { count: 0, unfinished: [], needsLevel: false };
+    for (const task of tasks) {
+      const { source, count } = task;
+      const stop: CancelStop = core.context.changes.hasCapacity ? task.step(step) : "paused";
+      progress.count += task.count - count;
+      progress.needsLevel ||= stop === "level";
+      if (stop !== "done") progress.unfinished.push(task);
+      if (typeof stop === "number") progress.missing ??= { source, offset: stop };
+    }
+    this.#hasBegun ||= progress.count > 0;
+    return progress;
+  }
+
+  /** Loads the next chunks into the cache, so that one entry can cancel the records of several. */
+  async #read(source: Source, from: number): Promise<void> {
+    const { cache, deps } = this.#host.groups;
+    const log = logOf(deps.topics, source);
+    if (log === undefined) return;
+    const options = { readBytes: chunkBytesMax, sender: this.#caller };
+    let offset = from;
+    for (let left = limits.cancelChunksPerEntry; left > 0 && offset < log.stableOffset; left--) {
+      offset = (await readChunk(cache, log, offset, options))?.to ?? Infinity;
+      if (offset >= source.cursor) return;
+    }
+  }
+
+  async #requireLevel(level: number, reason: string): Promise<void> {
+    const { topics } = this.#host.groups.deps;
+    // Entries commit in order, so an uncommitted level is enough.
+    if ((topics.featureLevel ?? Infinity) < level) await topics.requireLevel?.(level, reason);
+  }
+
+  #command<T>(group: Group, change: () => T): Promise<T> {
+    const { groups } = this.#host;
+    throwIfAborted(this.#caller.signal);
+    return this.#host.command(() => {
+      if (!groups.refresh(group)) findGroup(groups, this.#key);
+      if (group.isDeleted) throw keepsChanging();
+      return change();
+    }, group.owner);
+  }
+}
+
+function endsOf({ groups: { deps }, delays }: JobHost, group: Group): Ends {
+  const letters = lettersOf(deps.topics, group);
+  return {
+    group,
+    partitions: partitionsOf(deps.topics, group).map(({ stableOffset }) => stableOffset),
+    letters: letters && { topicId: letters.topicId, end: letters.stableOffset },
+    redrive: { topicId: group.dead.redriveTopicId, end: group.dead.redriveTo },
+    delayed: delays.topics.find(group.topic)?.records.reader.highWatermark ?? 0,
+  };
+}
+
+interface Progress {
+  count: number;
+  readonly unfinished: BulkCancel[];
+  /** A record that must be read before the next entry. */
+  missing?: { readonly source: Source; readonly offset: number };
+  needsLevel: boolean;
+}
+
+/**
+ * A call that has cancelled jobs must not be repeated automatically: the repetition would cancel later appends too, and
+ * report too few jobs. Clients and followers repeat calls after `NOT_LEADER`, so that code is replaced.
+ */
+function interrupted(cause: ProglogError, count: number): ProglogError {
+  return new ProglogError(
+    cause.code === "NOT_LEADER" ? "UNAVAILABLE" : cause.code,
+    `the call was interrupted after it had cancelled at least ${count} jobs, so repeat it to cancel the rest: ${cause.message}`,
+    { cause, details: { ...cause.details, cancelled: String(count) } },
+  );
+}
