@@ -96,7 +96,7 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "first-batch-not-cut",
     file: "src/server/service/tails/cut.ts",
-    find: "await cut(first, offset, subject)",
+    find: "await cut(first, offset, sender)",
     replace: "[first]",
     why: "the client of 0.2.0 repeats records after a switch",
   },

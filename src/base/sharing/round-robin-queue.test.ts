@@ -48,3 +48,19 @@ test("a subject leaves room for the next one", () => {
   });
   assert.deepEqual(filled, [750, 187, 63]);
 });
+
+test("client ids share their principal's turns, and connections those of their id", () => {
+  const queue = new RoundRobinQueue<string>();
+  // The second pass reuses the queues of the first.
+  for (let pass = 0; pass < 2; pass++) {
+    for (const item of "ax1a ax1b ax1c ax2a ay1a ay1b bx1a bx1b".split(" ")) {
+      const [subject = "", clientId, connection] = item;
+      queue.push({ subject, clientId, connection }, item);
+    }
+    assert.deepEqual([...queue.firsts()], ["ax1a", "ax2a", "ay1a", "bx1a"]);
+    assert.equal([...queue].length, 8);
+    assert.equal(queue.lastOf({ subject: "a", clientId: "x", connection: "1" }), "ax1c");
+    assert.equal(queue.lastOf({ subject: "b", clientId: "y", connection: "1" }), undefined);
+    assert.equal(drain(queue), "ax1a bx1a ay1a bx1b ax2a ay1b ax1b ax1c");
+  }
+});

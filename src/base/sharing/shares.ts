@@ -94,6 +94,11 @@ export class Shares {
     return this.#total;
   }
 
+  /** The unused part of `max`, of which the reserves take nothing. */
+  get free(): number {
+    return this.max - this.#total + this.#reserved;
+  }
+
   /** The principal with the highest usage. Takes time linear in the number of principals. */
   get largest(): string | undefined {
     return largestUser(this.#principals, ({ amount }) => amount);
@@ -145,7 +150,8 @@ export class Shares {
       const name = nameAt(sharer, level);
       const usage: Usage = siblings.get(name) ?? this.#open(siblings, sharer, level);
       if (!hasChildren(usage) && !isSameClient(usage, sharer)) {
-        this.#open((usage.children ??= new Map()), usage, level + 1).amount = usage.amount;
+        usage.children ??= new Map();
+        this.#open(usage.children, usage, level + 1).amount = usage.amount;
       }
       usage.amount += amount;
       const children: Usage["children"] = hasChildren(usage) ? usage.children : undefined;

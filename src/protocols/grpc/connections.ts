@@ -203,7 +203,9 @@ export class GrpcConnections {
   #identify(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
     const connection = this.#connectionOf(stream);
     if (connection === undefined) return true;
-    if (this.#limit?.identify(connection.socket, clientIdIn(headers)) !== false) return true;
+    const clientId = clientIdIn(headers);
+    connection.account.identify(clientId);
+    if (this.#limit?.identify(connection.socket, clientId) !== false) return true;
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
     connection.dismiss();
     return false;

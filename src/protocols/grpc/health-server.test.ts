@@ -19,7 +19,7 @@ test("a probe is answered while the process refuses other calls", async () => {
   const listener = createServer((socket) => health.accept(socket)).listen(0, "127.0.0.1");
   await once(listener, "listening");
   const client = new LogClient(`127.0.0.1:${(listener.address() as AddressInfo).port}`);
-  processMeter().changeCalls("", serviceLimits.callsMax, 0);
+  processMeter().changeCalls({ subject: "" }, serviceLimits.callsMax, 0);
   try {
     const answer = await new Promise<Buffer | undefined>((resolve, reject) => {
       client.grpc.makeUnaryRequest(
@@ -32,7 +32,7 @@ test("a probe is answered while the process refuses other calls", async () => {
     });
     assert.deepEqual(answer, Buffer.from([8, 1]));
   } finally {
-    processMeter().changeCalls("", -serviceLimits.callsMax, 0);
+    processMeter().changeCalls({ subject: "" }, -serviceLimits.callsMax, 0);
     client.close();
     health.close();
     listener.close();

@@ -89,12 +89,14 @@ export class HttpConnections {
     const { socket } = request;
     // A single socket read may contain more requests after the request that caused the socket to be closed.
     if (socket.destroyed) return;
-    if (this.#limit?.identify(socket, clientIdIn(request.headers)) === false) {
+    const clientId = clientIdIn(request.headers);
+    if (this.#limit?.identify(socket, clientId) === false) {
       socket.destroy();
       return;
     }
     const connection = this.#bySocket.get(socket) ?? this.#open(socket);
     const { account, responseSlots, last } = connection;
+    account.identify(clientId);
     connection.last = response;
     const open = new OpenRequest(account, responseSlots, request);
     // `OpenRequest` adds the headers' size to the connection's memory account. If that exceeded the memory limit, the

@@ -512,6 +512,7 @@ export class KafkaConnection {
     const header = decodeRequestHeader(new WireReader(frame));
     const { apiKey, apiVersion, clientId } = header;
     this.#clientId = clientId ?? "";
+    this.#account.identify(this.#clientId);
     const handler = HANDLERS.get(apiKey);
     if (
       handler !== undefined &&

@@ -12,10 +12,18 @@ import {
   ProglogError,
   Shares,
   reported,
+  UNNAMED_SENDER,
   unsupportedCompression,
   withFields,
 } from "#base";
-import type { AppendResponse, AppendOptions, AppendStream, InflateInChunks, Observer } from "#base";
+import type {
+  AppendResponse,
+  AppendOptions,
+  AppendStream,
+  InflateInChunks,
+  Observer,
+  Sender,
+} from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notAppended } from "./checks.ts";
@@ -98,7 +106,7 @@ export class OrderedAppends {
     if (options.origin?.connection === undefined && this.#deps.needsValidation(content, options)) {
       sources.push(`topic ${options.to?.topic} ${subject}`);
     }
-    const leave = this.#backlog.enter(sources[0], content, subject);
+    const leave = this.#backlog.enter(sources[0], content, senderOf(options.origin));
     if (leave === undefined) {
       return this.reject(reported(this.#deps.observer, tooMuchWaits(), subject), options);
     }
@@ -220,7 +228,7 @@ function tooMuchWaits(): ProglogError {
  * its batch declares, or with `inflationChargePerHeldByte` times its size in memory if that is more.
  *
  * An *owner* is the connection or stream that sent an append. An append is rejected if it would bring its owner's usage
- * above the capacity that is currently free, which leaves room for other owners. An authenticated client can open many
+ * above the capacity that is currently free, which leaves room for other owners. A client can open many
  * connections, so each client is also limited to a share.
  */
 export class InflationBacklog {
@@ -231,17 +239,22 @@ export class InflationBacklog {
    * Reserves capacity for an append from the connection or stream `owner`. Returns a function that releases the
    * capacity, or undefined if there is not enough.
    */
-  enter(owner: unknown, content: Content, subject = ""): (() => void) | undefined {
+  enter(
+    owner: unknown,
+    content: Content,
+    sender: Sender = UNNAMED_SENDER,
+  ): (() => void) | undefined {
     const bytes = chargeOf(content);
     const ownBytes = this.#bytesOf.get(owner) ?? 0;
-    if (ownBytes + bytes > this.#bytes.max - this.#bytes.total) return undefined;
-    if (!this.#bytes.admits(subject, bytes)) return undefined;
-    this.#charge(owner, subject, bytes);
-    return () => this.#charge(owner, subject, -bytes);
+    const { free } = this.#bytes;
+    if (ownBytes + bytes > free && ownBytes + bytes > this.#bytes.roomFor(sender)) return undefined;
+    if (!this.#bytes.admits(sender, bytes)) return undefined;
+    this.#charge(owner, sender, bytes);
+    return () => this.#charge(owner, sender, -bytes);
   }
 
-  #charge(owner: unknown, subject: string, bytes: number): void {
-    this.#bytes.add(subject, bytes);
+  #charge(owner: unknown, sender: Sender, bytes: number): void {
+    this.#bytes.add(sender, bytes);
     const ownBytes = (this.#bytesOf.get(owner) ?? 0) + bytes;
     if (ownBytes === 0) this.#bytesOf.delete(owner);
     else this.#bytesOf.set(owner, ownBytes);

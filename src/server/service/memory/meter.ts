@@ -1,4 +1,5 @@
 import { heldEntries, Shares, UsageBySubject } from "#base";
+import type { Sender } from "#base";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -34,9 +35,10 @@ export interface MeterOptions {
  * - `callsBytesMax` limits the initial cost of calls (their objects and headers), which is known before a call is
  *   processed. At this limit, new calls are rejected, and running calls continue.
  * - `bytesMax` limits request data and unsent responses. These belong to calls that were already accepted, so it is too
- *   late to reject them. Above this limit, the meter closes connections of the subject that uses the most memory.
+ *   late to reject them. Above this limit, the meter closes connections of the subject that uses the most memory,
+ *   and among these, of the client id that does.
  *
- * A connection is a candidate for closing if it uses at least half as much memory as that subject's largest connection.
+ * A connection is a candidate for closing if it uses at least half as much memory as that client's largest connection.
  * The candidate that has gone longest without sending a response is closed first. So clients that have stopped reading
  * are disconnected before clients that are merely slow.
  */
@@ -119,21 +121,20 @@ export class Meter {
    * The last `RESERVED_FRACTION` of `callsBytesMax` is reserved for connections with few calls, so that one busy
    * connection cannot lock out the others. A connection may use the reserve only if all its calls together cost at most
    * `RESERVED_FRACTION` of the remaining free memory. A subject could evade this rule by opening many connections, so
-   * each subject also has a share.
+   * each subject and each client id also has a share.
    */
-  hasCapacityFor(bytes: number, callsBytes: number, subject = ""): boolean {
-    if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
-    const free = this.callsBytesMax - this.#callsBytes.total - bytes;
-    return (
-      free >= RESERVED_FRACTION * this.callsBytesMax ||
-      callsBytes + bytes <= RESERVED_FRACTION * free
-    );
+  hasCapacityFor(bytes: number, callsBytes: number, sender: Sender): boolean {
+    if (!this.#calls.admits(sender, 1) || !this.#callsBytes.admits(sender, bytes)) return false;
+    const { free } = this.#callsBytes;
+    if (free - bytes >= RESERVED_FRACTION * this.callsBytesMax) return true;
+    const room = Math.max(free, this.#callsBytes.roomFor(sender));
+    return callsBytes + bytes <= RESERVED_FRACTION * (room - bytes);
   }
 
   /** Called by accounts to adjust the number of running calls and their initial cost. */
-  changeCalls(subject: string, calls: number, bytes: number): void {
-    this.#calls.add(subject, calls);
-    this.#callsBytes.add(subject, bytes);
+  changeCalls(sender: Sender, calls: number, bytes: number): void {
+    this.#calls.add(sender, calls);
+    this.#callsBytes.add(sender, bytes);
   }
 
   /** Called by accounts to adjust the bytes held for requests and unsent responses. */
@@ -146,11 +147,9 @@ export class Meter {
   #reclaimMemory(): void {
     const goal = GOAL_FRACTION * this.bytesMax;
     while (this.#bytes > goal && this.#accounts.size > 0) {
-      const usage = new UsageBySubject();
-      for (const { subject, held } of this.#accounts) usage.add(subject, held);
-      const { largest: loser } = usage;
-      if (loser === undefined) return;
-      const own = [...this.#accounts].filter(({ subject }) => subject === loser);
+      const ofPrincipal = largestGroup([...this.#accounts], ({ subject }) => subject);
+      const own = largestGroup(ofPrincipal, ({ clientId }) => clientId);
+      if (own.length === 0) return;
       const most = own.reduce((max, { held }) => Math.max(max, held), 0);
       const largest = own.filter(({ held }) => 2 * held >= most);
       largest.sort((one, other) => one.movedAt - other.movedAt);
@@ -162,11 +161,22 @@ export class Meter {
   }
 }
 
+/** The accounts with the name that holds the most memory. */
+function largestGroup(
+  accounts: readonly Account[],
+  nameOf: (account: Account) => string,
+): Account[] {
+  const usage = new UsageBySubject();
+  for (const account of accounts) usage.add(nameOf(account), account.held);
+  const { largest } = usage;
+  return accounts.filter((account) => nameOf(account) === largest);
+}
+
 /** The memory held for one connection. Nothing is counted after `close`. */
 export class Account {
   readonly meter: Meter;
-  /** Empty for the server itself, and for anonymous clients. */
-  #subject: string;
+  /** Names no connection, because `Meter.hasCapacityFor` has its own rule for connections. */
+  #sender: Sender;
   readonly #onCut: () => void;
   #calls = 0;
   #callsBytes = 0;
@@ -181,22 +191,40 @@ export class Account {
   #onSent: (() => void) | undefined;
 
   constructor(meter: Meter, onCut: () => void, subject: string) {
-    this.#subject = subject;
+    this.#sender = { subject };
     this.meter = meter;
     this.#onCut = onCut;
     this.movedAt = meter.changes;
   }
 
+  /** Empty for the server itself, and for anonymous clients. */
   get subject(): string {
-    return this.#subject;
+    return this.#sender.subject;
   }
 
   /** Changes the connection's subject. Calls that are already open then count against the new subject's share. */
   set subject(subject: string) {
+    this.#moveTo({ subject, clientId: this.#sender.clientId });
+  }
+
+  get clientId(): string {
+    return this.#sender.clientId ?? "";
+  }
+
+  /** Counts the connection for the client id of its first request. Later calls have no effect. */
+  identify(clientId: string): void {
+    if (this.#sender.clientId !== undefined) return;
+    this.#moveTo({
+      subject: this.subject,
+      clientId: clientId.slice(0, baseLimits.clientIdCharsMax),
+    });
+  }
+
+  #moveTo(sender: Sender): void {
     if (this.#isClosed) return;
-    this.meter.changeCalls(this.#subject, -this.#calls, -this.#callsBytes);
-    this.meter.changeCalls(subject, this.#calls, this.#callsBytes);
-    this.#subject = subject;
+    this.meter.changeCalls(this.#sender, -this.#calls, -this.#callsBytes);
+    this.meter.changeCalls(sender, this.#calls, this.#callsBytes);
+    this.#sender = sender;
   }
 
   /** The bytes held for the connection's requests and unsent responses. */
@@ -218,12 +246,12 @@ export class Account {
    * memory for the call.
    */
   begin(bytes: number): boolean {
-    if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.subject)) {
+    if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.#sender)) {
       return false;
     }
     this.#calls += 1;
     this.#callsBytes += bytes;
-    this.meter.changeCalls(this.subject, 1, bytes);
+    this.meter.changeCalls(this.#sender, 1, bytes);
     return true;
   }
 
@@ -232,7 +260,7 @@ export class Account {
     if (this.#isClosed) return;
     this.#calls -= 1;
     this.#callsBytes -= bytes;
-    this.meter.changeCalls(this.subject, -1, -bytes);
+    this.meter.changeCalls(this.#sender, -1, -bytes);
   }
 
   /** Adds to the held memory. A negative value releases memory. */
@@ -265,7 +293,7 @@ export class Account {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.meter.forget(this);
-    this.meter.changeCalls(this.subject, -this.#calls, -this.#callsBytes);
+    this.meter.changeCalls(this.#sender, -this.#calls, -this.#callsBytes);
     this.meter.change(-this.#held);
   }
 

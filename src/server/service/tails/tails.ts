@@ -302,7 +302,10 @@ export class PartitionTails implements TailHost {
   wait(entry: TailEntry): void {
     const { subject, clientId } = entry.application;
     let lists = this.#waiting.get(subject);
-    if (lists === undefined) this.#waiting.set(subject, (lists = new Map()));
+    if (lists === undefined) {
+      lists = new Map();
+      this.#waiting.set(subject, lists);
+    }
     let list = lists.get(clientId);
     if (list === undefined) lists.set(clientId, (list = new LinkedList()));
     list.push(entry);
