@@ -59,7 +59,10 @@ interface KafkaExchange {
   readonly bytes: number;
   /** Undefined for a raw SASL token, which has no Kafka header. */
   readonly header: RequestHeader | undefined;
+  readonly headerBytes: number;
   readonly handler: Handler;
+  /** The client that the header names, under the principal that the connection had when the request arrived. */
+  readonly session: ClientSession;
   readonly memory: RequestMemory;
   /** A `waiting` request waits for earlier requests, and a `queued` request waits for memory. */
   state: "waiting" | "queued" | "running" | "done";
@@ -136,6 +139,8 @@ export class KafkaConnection {
   readonly #state: ConnectionState;
   /** Aborted when the connection closes or the server starts to shut down. Waiting requests then stop waiting. */
   readonly #ending = new AbortController();
+  /** Mirrors `#ending`, because each request checks it a dozen times, and the signal's getters are slow. */
+  #isEnding = false;
 
   constructor(socket: Socket, options: ConnectionOptions) {
     this.#socket = socket;
@@ -196,7 +201,7 @@ export class KafkaConnection {
       this.#state.pace.close();
       this.#state.debts.close();
       this.#state.timeouts.close();
-      this.#ending.abort();
+      this.#beginToEnd();
       this.#releaseMemory();
     });
     socket.on("timeout", () => this.#timedOut());
@@ -241,10 +246,15 @@ export class KafkaConnection {
 
   /** Closes the connection once its running requests have finished, or after `timeoutMs`, whichever comes first. */
   drain(timeoutMs: number): void {
-    this.#ending.abort();
+    this.#beginToEnd();
     this.#proceed();
     const timer = setTimeout(() => this.#socket.destroy(), timeoutMs);
     this.#socket.on("close", () => clearTimeout(timer));
+  }
+
+  #beginToEnd(): void {
+    this.#isEnding = true;
+    this.#ending.abort();
   }
 
   #checkLogin(): void {
@@ -268,7 +278,7 @@ export class KafkaConnection {
   }
 
   #receive(chunk: Buffer): void {
-    if (this.#ending.signal.aborted) return;
+    if (this.#isEnding) return;
     this.#account.hold(chunk.length);
     if (this.#arriving?.mayArrive === true) this.#frames.gather();
     const isCopied = this.#frames.copies(chunk);
@@ -293,7 +303,7 @@ export class KafkaConnection {
     const timeoutMs = this.#awaitsRest ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs;
     if (timeoutMs !== this.#timeoutMs) socket.setTimeout((this.#timeoutMs = timeoutMs));
     if (!this.#isFinished) return;
-    if (this.#isNew && this.#ending.signal.aborted) this.disconnect();
+    if (this.#isNew && this.#isEnding) this.disconnect();
     else socket.end();
   }
 
@@ -324,7 +334,7 @@ export class KafkaConnection {
 
   get #mayRead(): boolean {
     // During shutdown the server discards incoming data, but must keep reading to see the client's FIN.
-    if (this.#ending.signal.aborted) return true;
+    if (this.#isEnding) return true;
     if (this.#login.hasFailed) return false;
     if (this.#arriving !== undefined) return this.#arriving.mayArrive && !this.#frames.hasMessage;
     return this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
@@ -347,7 +357,7 @@ export class KafkaConnection {
 
   get #isFinished(): boolean {
     if (this.#outbox.isBehind) return false;
-    if (this.#ending.signal.aborted) return !this.#has(({ state }) => state === "running");
+    if (this.#isEnding) return !this.#has(({ state }) => state === "running");
     // After the client's FIN, first finish the buffered and pipelined requests. A producer with acks=0 may close the
     // connection right after sending, and its records would otherwise be lost.
     if (!this.#state.hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
@@ -360,7 +370,7 @@ export class KafkaConnection {
   }
 
   get #isOver(): boolean {
-    return this.#socket.destroyed || this.#ending.signal.aborted || this.#login.hasFailed;
+    return this.#socket.destroyed || this.#isEnding || this.#login.hasFailed;
   }
 
   /**
@@ -398,9 +408,11 @@ export class KafkaConnection {
       this.#arriving.expect(length, () => this.#proceed());
       return false;
     }
-    const { header, handler } = this.#identify(frame);
+    const reader = new WireReader(frame);
+    const { header, handler } = this.#identify(reader);
+    const session = this.#sessionOf(this.#clientId);
     if (handler.needsLogin && header !== undefined && this.#login.isOpen) {
-      this.#count(header, frame);
+      this.#count(session, header, frame);
     }
     const memory =
       this.#arriving ?? new RequestMemory(this.#options.memory, this.#account, this.#sender);
@@ -411,7 +423,9 @@ export class KafkaConnection {
       frame,
       bytes,
       header,
+      headerBytes: bytes - reader.remaining,
       handler,
+      session,
       memory,
       state: "waiting",
       response: undefined,
@@ -426,17 +440,17 @@ export class KafkaConnection {
     const length = this.#frames.nextLength(this.#login.requestBytesMax);
     if (length === undefined || length < CLIENT_ID_AT + 2 || !this.#login.isOpen) return false;
     this.#checkFits(length);
-    const start = this.#frames.peek(Math.min(length, PEEKED_BYTES));
     const from = CLIENT_ID_AT + 2;
-    if (start.length < from) return true;
-    if (start.readInt16BE() !== PRODUCE.key) return false;
+    if (this.#frames.bytes < Frames.LENGTH_BYTES + from) return true;
+    if (this.#frames.peekInt16() !== PRODUCE.key) return false;
+    const start = this.#frames.peek(Math.min(length, PEEKED_BYTES));
     const end = Math.min(from + Math.max(0, start.readInt16BE(CLIENT_ID_AT)), length, PEEKED_BYTES);
     if (start.length < end) return true;
     return this.#state.pace.holds(this.#sessionOf(start.toString("utf8", from, end)));
   }
 
-  #sessionOf(clientId: string | null): ClientSession {
-    const session = this.#clients.session(this.#login.caller?.subject ?? "", clientId ?? "");
+  #sessionOf(clientId: string): ClientSession {
+    const session = this.#clients.session(this.#login.caller?.subject ?? "", clientId);
     this.#lastSender = session.sender;
     return session;
   }
@@ -452,8 +466,7 @@ export class KafkaConnection {
    * Counts a request of an authenticated client. Earlier requests must not count: the client has no principal yet, and
    * could use up the quota of any client id.
    */
-  #count(header: RequestHeader, frame: Buffer): void {
-    const session = this.#sessionOf(header.clientId);
+  #count(session: ClientSession, header: RequestHeader, frame: Buffer): void {
     const { software, pace, debts } = this.#state;
     session.count(1, Frames.LENGTH_BYTES + frame.length, 0);
     if (software !== undefined && this.#described !== session) {
@@ -483,7 +496,8 @@ export class KafkaConnection {
     const memory = new RequestMemory(this.#options.memory, this.#account, this.#sender);
     const reader = new WireReader(frame);
     decodeRequestHeader(reader);
-    const call = this.#callOf({ handler, memory, bytes: frame.length }, header);
+    const session = this.#sessionOf(header.clientId ?? "");
+    const call = this.#callOf({ handler, session, memory, bytes: frame.length }, header);
     // The client's own next heartbeat reports any error.
     handler
       .decode(reader, header.apiVersion)
@@ -505,11 +519,11 @@ export class KafkaConnection {
     );
   }
 
-  #identify(frame: Buffer): Pick<KafkaExchange, "header" | "handler"> {
+  #identify(reader: WireReader): Pick<KafkaExchange, "header" | "handler"> {
     if (this.#login.isBare) {
       return { header: undefined, handler: HANDLERS.get(SASL_AUTHENTICATE.key) as Handler };
     }
-    const header = decodeRequestHeader(new WireReader(frame));
+    const header = decodeRequestHeader(reader);
     const { apiKey, apiVersion, clientId } = header;
     this.#clientId = clientId ?? "";
     this.#account.identify(this.#clientId);
@@ -672,7 +686,7 @@ export class KafkaConnection {
     // has started, let them proceed.
     if (hasWaited) this.#proceed();
     const write = await begun.response;
-    const session = handler.needsLogin ? this.#sessionOf(header.clientId) : undefined;
+    const session = handler.needsLogin ? exchange.session : undefined;
     if (header.apiKey === PRODUCE.key) session?.countWait(performance.now() - memory.arrivedAtMs);
     if (write === undefined) return undefined;
     const writer = newFrame();
@@ -688,13 +702,13 @@ export class KafkaConnection {
    * its decoded form is much larger than its raw bytes.
    */
   #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt | Promise<Attempt> {
-    const { handler, frame } = exchange;
+    const { handler, frame, headerBytes } = exchange;
     const checkOpen = (): void => {
       if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
     };
     checkOpen();
     const request = decodeInTurns(
-      { handler, frame, version: header.apiVersion },
+      { handler, frame, headerBytes, version: header.apiVersion },
       this.#sender,
       checkOpen,
     );
@@ -715,7 +729,12 @@ export class KafkaConnection {
   }
 
   #callOf(
-    { handler, memory, bytes }: Pick<KafkaExchange, "handler" | "memory" | "bytes">,
+    {
+      handler,
+      session,
+      memory,
+      bytes,
+    }: Pick<KafkaExchange, "handler" | "session" | "memory" | "bytes">,
     header: RequestHeader,
   ): KafkaCall {
     this.#state.firstCorrelationId ??= header.correlationId;
@@ -724,7 +743,7 @@ export class KafkaConnection {
       version: header.apiVersion,
       clientId: header.clientId ?? "",
       clientHost: this.#clientHost,
-      session: this.#sessionOf(header.clientId),
+      session,
       connection: this.#state,
       ending: this.#ending.signal,
       frameBytes: Frames.LENGTH_BYTES + bytes,

@@ -2,7 +2,6 @@ import { Semaphore } from "#base";
 import type { Sharer } from "#base";
 import * as limits from "./limits.ts";
 import { ownTurn } from "./long-steps.ts";
-import { decodeRequestHeader } from "./messages/index.ts";
 import type { DecodedRequest, Handler } from "./requests/index.ts";
 import { WireReader } from "./wire.ts";
 
@@ -10,6 +9,7 @@ interface RawRequest {
   readonly handler: Handler;
   /** The request with its header. */
   readonly frame: Buffer;
+  readonly headerBytes: number;
   readonly version: number;
 }
 
@@ -21,11 +21,11 @@ const decoding = new Semaphore(1);
  * `checkWanted` runs before each further step, and throws to cancel.
  */
 export function decodeInTurns(
-  { handler, frame, version }: RawRequest,
+  { handler, frame, headerBytes, version }: RawRequest,
   sender: Sharer,
   checkWanted: () => void,
 ): DecodedRequest | Promise<DecodedRequest> {
-  const reader = readerAfterHeader(frame);
+  const reader = new WireReader(frame, headerBytes);
   // An element takes at least one byte.
   const request =
     frame.length <= limits.kafkaDecodedPerTurn
@@ -37,17 +37,11 @@ export function decodeInTurns(
   if (request) return request;
   return decoding.run(async () => {
     // Begin again, so that a request holds no decoded elements while it waits for `decoding`.
-    for (const steps = handler.decodeInSteps(readerAfterHeader(frame), version); ;) {
+    for (const steps = handler.decodeInSteps(new WireReader(frame, headerBytes), version); ;) {
       await ownTurn(sender);
       checkWanted();
       const step = steps.next();
       if (step.done === true) return step.value;
     }
   }, sender);
-}
-
-function readerAfterHeader(frame: Buffer): WireReader {
-  const reader = new WireReader(frame);
-  decodeRequestHeader(reader);
-  return reader;
 }

@@ -20,3 +20,13 @@ test("a message that is gathered is the same wherever its chunks end, and is not
   }
   assert.equal(joined.mock.callCount(), 0);
 });
+
+test("the first two bytes of a message are the same wherever its first chunk ends", () => {
+  const stream = Buffer.from([0, 0, 0, 3, 1, 2, 3]);
+  for (let end = 1; end <= stream.length; end++) {
+    const frames = new Frames();
+    frames.add(stream.subarray(0, end));
+    frames.add(stream.subarray(end));
+    assert.equal(frames.peekInt16(), 0x0102);
+  }
+});

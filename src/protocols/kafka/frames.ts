@@ -96,6 +96,13 @@ export class Frames {
     return bytes.subarray(Frames.LENGTH_BYTES, end);
   }
 
+  /** The first two bytes of the first message, which must have arrived. Unlike `peek`, it usually allocates nothing. */
+  peekInt16(): number {
+    const first = this.#chunks[0] as Buffer;
+    const isInFirst = first.length >= Frames.LENGTH_BYTES + 2;
+    return isInFirst ? first.readInt16BE(Frames.LENGTH_BYTES) : this.peek(2).readInt16BE();
+  }
+
   #declaredLength(): number {
     if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {
       this.#chunks = [Buffer.concat(this.#chunks)];

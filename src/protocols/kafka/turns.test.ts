@@ -28,12 +28,19 @@ function offsetFetch(elements: number): Parameters<typeof decodeInTurns>[0] {
     name: `t${at}`,
     partitionIndexes: [],
   }));
+  let headerBytes = 0;
   const frame = written((writer) => {
     const apiKey = OFFSET_FETCH.key;
     encodeRequestHeader(writer, { apiKey, apiVersion: VERSION, correlationId: 0, clientId: "" });
+    headerBytes = writer.length;
     OFFSET_FETCH.encodeRequest(writer, { groups: [{ groupId: "g", topics }] }, VERSION);
   });
-  return { handler: HANDLERS.get(OFFSET_FETCH.key) as Handler, frame, version: VERSION };
+  return {
+    handler: HANDLERS.get(OFFSET_FETCH.key) as Handler,
+    frame,
+    headerBytes,
+    version: VERSION,
+  };
 }
 
 test("decoding in steps has the same result as decoding at once, for every request", () => {

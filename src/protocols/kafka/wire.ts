@@ -36,11 +36,13 @@ export type Records = Uint8Array | readonly Uint8Array[];
 export class WireReader {
   readonly #bytes: Buffer;
   readonly #budget = new ElementBudget();
-  #at = 0;
+  #at: number;
   #viewedBytes = 0;
 
-  constructor(bytes: Buffer) {
+  /** Reading begins at position `at`. */
+  constructor(bytes: Buffer, at = 0) {
     this.#bytes = bytes;
+    this.#at = at;
   }
 
   /** The number of bytes that were not read yet. */
