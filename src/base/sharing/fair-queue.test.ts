@@ -134,3 +134,17 @@ test("a queue that has run empty gives newcomers their full credit again", () =>
     assert.deepEqual(order, ["new 0", "new 1", "busy", "new 2"]);
   }
 });
+
+test("a lone item is served without computing turns, and keeps its order with later items", (t) => {
+  const costOf = t.mock.fn(() => 1);
+  const queue = new FairQueue<string>(costOf);
+  const sender = { subject: "a" };
+  queue.push(sender, "lone");
+  assert.deepEqual([queue.peek(), queue.behind(1), [...queue]], ["lone", undefined, ["lone"]]);
+  assert.deepEqual([queue.shift(), queue.shift()], ["lone", undefined]);
+  assert.equal(costOf.mock.callCount(), 0);
+  queue.push(sender, "second");
+  queue.unshift(sender, "first");
+  queue.push(sender, "third");
+  assert.deepEqual([queue.shift(), queue.shift(), queue.shift()], ["first", "second", "third"]);
+});

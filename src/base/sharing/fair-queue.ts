@@ -27,6 +27,8 @@ const SPARE_LINES_MAX = 128;
  */
 export class FairQueue<T> {
   readonly #root: Branch<T>;
+  /** An item that was pushed into the empty queue. It needs no turns, so it enters the tree only if another follows. */
+  #lone: { readonly sender: Sender; readonly item: T } | undefined;
 
   /** `costOf` returns an item's size in quanta. */
   constructor(costOf: (item: T) => number) {
@@ -38,16 +40,17 @@ export class FairQueue<T> {
   }
 
   get length(): number {
-    return this.#root.length;
+    return this.#lone === undefined ? this.#root.length : 1;
   }
 
   push(sender: Sender, item: T): void {
-    this.#root.enter(sender).push(item);
+    if (this.length === 0) this.#lone = { sender, item };
+    else this.#enter(sender).push(item);
   }
 
   /** Adds an item before the others of its connection. */
   unshift(sender: Sender, item: T): void {
-    this.#root.enter(sender).unshift(item);
+    this.#enter(sender).unshift(item);
   }
 
   peek(): T | undefined {
@@ -56,16 +59,26 @@ export class FairQueue<T> {
 
   /** Looks `distance` items ahead in the queue of the connection being served. */
   behind(distance: number): T | undefined {
+    if (this.#lone !== undefined) return distance === 0 ? this.#lone.item : undefined;
     return this.length === 0 ? undefined : this.#root.front().at(distance);
   }
 
   shift(): T | undefined {
-    return this.length === 0 ? undefined : this.#root.shift();
+    const lone = this.#lone;
+    this.#lone = undefined;
+    return this.#root.length === 0 ? lone?.item : this.#root.shift();
   }
 
   /** Iterates connection by connection, which is not the order in which items are served. */
   [Symbol.iterator](): Iterator<T> {
-    return this.#root[Symbol.iterator]();
+    return this.#lone === undefined ? this.#root[Symbol.iterator]() : [this.#lone.item].values();
+  }
+
+  #enter(sender: Sender): Deque<T> {
+    const lone = this.#lone;
+    this.#lone = undefined;
+    if (lone !== undefined) this.#root.enter(lone.sender).push(lone.item);
+    return this.#root.enter(sender);
   }
 }
 
