@@ -17,6 +17,8 @@ export interface Exception extends Partial<Omit<Field, "min" | "max" | "absent">
   readonly convertedTo?: string;
   /** In its type, the field is optional and may be undefined. */
   readonly mayBeLeftOut?: boolean;
+  /** A request may omit the field, but a release has declared it as required. */
+  readonly isRequiredInType?: boolean;
 }
 
 /** Messages that carry records or batches on the paths of appends and reads. Their codecs are hand-written. */
@@ -107,6 +109,7 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "ClientQuota.default_user": { absent: "omitted" },
   "ClientQuota.producer_byte_rate": { absent: "omitted" },
   "ClientQuota.user": { absent: "omitted" },
+  "DelayedRecord.job_id": { absent: "omitted" },
   "DelayedRecord.overlap": { absent: "omitted" },
   "DeleteTopicRequest.topic_epoch": { absent: "omitted" },
   "DescribeGroupResponse.group_protocol": { absent: "omitted" },
@@ -114,6 +117,9 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "EraseRecordsResponse.incomplete": { absent: "omitted" },
   "EraseRecordsResponse.may_revive": { absent: "omitted" },
   "EraseRecordsResponse.tombstones": { absent: "omitted" },
+  "GetJobResponse.group_missing": { absent: "omitted" },
+  "GetPendingRequest.id": { isRequiredInType: true },
+  "GetPendingResponse.is_job_id": { absent: "omitted" },
   "GetTopicTotalsRequest.sort": { absent: "omitted" },
   "GetStatusResponse.archive": { absent: "omitted" },
   "GetStatusResponse.feature_level": { absent: "omitted" },
@@ -136,7 +142,10 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "GroupTopic.waits": { absent: "omitted" },
   "EndedJobs.group_missing": { absent: "omitted" },
   "JobCountsResponse.group_missing": { absent: "omitted" },
+  "JobContent.letter_offset": { absent: "omitted" },
+  "JobContent.omitted": { absent: "omitted" },
   "JobPage.group_missing": { absent: "omitted" },
+  "JobReport.added_at_ms": { absent: "omitted" },
   "JobReport.attempts": { absent: "omitted" },
   "JobReport.cancelled": { absent: "omitted" },
   "JobReport.error": { absent: "omitted" },
@@ -146,6 +155,7 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "JobReport.letter_offset": { absent: "omitted" },
   "JobReport.next_attempt_at_ms": { absent: "omitted" },
   "JobReport.no_position": { absent: "omitted" },
+  "JobReport.priority": { absent: "omitted" },
   "JobReport.progress": { absent: "omitted" },
   "JobReport.receipt": { absent: "omitted" },
   "ListClientsRequest.limit": { max: "listedClientsMax" },
@@ -169,7 +179,10 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "Member.silent_ms": { absent: "undefined" },
   "MemberStatus.rack": { absent: "omitted" },
   "MemberStatus.release": { absent: "omitted" },
+  "PendingChange.is_job_id": { absent: "omitted" },
+  "PendingMessage.job_id": { absent: "omitted" },
   "PendingMessage.overlap": { absent: "omitted" },
+  "RescheduleRequest.id": { isRequiredInType: true },
   "ResetGroupRequest.order": { absent: "undefined" },
   "ResetGroupRequest.partition": { wordForAbsent: "all" },
   "ResetGroupRequest.to": { convertedTo: 'GroupPosition | "none"' },
@@ -180,6 +193,7 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "Storage.tiering": { absent: "omitted" },
   "TopicTotals.compaction": { absent: "omitted" },
   "TopicTotalsPage.matches": { absent: "omitted" },
+  "TryCancelRequest.id": { isRequiredInType: true },
   "WaitForJobsRequest.wait_ms": { max: "workWaitMsMax" },
   "Warning.critical": { name: "severity", json: "severity", ...flagAsWord("warning", "critical") },
 };
@@ -242,6 +256,7 @@ const SCHEDULE_EXCEPTIONS: Exceptions = {
   "ScheduleChange.partition": { type: "uint64", max: 2 ** 32 - 1 },
   "ScheduleChange.time_zone": { absent: "omitted" },
 
+  "ScheduleResult.is_job_id": { absent: "omitted" },
   "ScheduleResult.offset": { absent: "omitted" },
   "ScheduleResult.partition": { absent: "omitted" },
   "ScheduleResult.receipt": { absent: "omitted" },

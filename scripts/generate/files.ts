@@ -103,7 +103,7 @@ function tables({ methods }: DescService, shapes: readonly Shape[]): string[] {
 }
 
 /** Properties that a row has elsewhere, or that only the generator uses. */
-const NOT_IN_REST = /^(key|number|type|member|members|convertedTo|mayBeLeftOut)$/;
+const NOT_IN_REST = /^(key|number|type|member|members|convertedTo|mayBeLeftOut|isRequiredInType)$/;
 
 function rowOf(field: ShapeField): string {
   const { number, member, type } = field;

@@ -62,7 +62,7 @@ function declarationOf(field: ShapeField, { name: owner, isRequest, isControl }:
   const { name, absent } = field;
   const one = valueTypeOf(field, isControl);
   const value = field.isList === true ? `readonly ${one.includes("|") ? `(${one})` : one}[]` : one;
-  if (field.isRequired === true) return `${name}: ${value}`;
+  if (field.isRequired === true || field.isRequiredInType === true) return `${name}: ${value}`;
   // Callers write such requests themselves, and must be able to leave out what they do not need.
   const isWritten = isRequest && (isControl || (absent !== undefined && owner in TYPE_NAMES));
   if (isWritten || field.mayBeLeftOut === true) return `${name}?: ${value} | undefined`;

@@ -121,8 +121,8 @@ async function show(
   await using client = connectTo(context, options);
   const record = await client.topic(name).pending(id, { signal: context.signal });
   if (record === undefined) throw notPending(name, id);
-  const { at, partition, cron, timeZone, overlap, problem, timestampMs } = record;
-  const facts = { id, at, partition, cron, timeZone, overlap, problem, timestampMs };
+  const { jobId, at, partition, cron, timeZone, overlap, problem, timestampMs } = record;
+  const facts = { id, jobId, at, partition, cron, timeZone, overlap, problem, timestampMs };
   context.print({ ...facts, ...contentToJson(record) }, textOf(record));
 }
 
@@ -147,6 +147,7 @@ function textOf(record: PendingRecord): string {
   const { id, at, partition, problem, key, value, headers } = record;
   const lines = [
     `${id} is due at ${at.toISOString()}`,
+    ...(record.jobId === undefined ? [] : [`job id: ${record.jobId}`]),
     ...(record.cron ? [`schedule: ${scheduleOf(record)}`] : []),
     ...(problem ? [`problem: ${problem}`] : []),
     ...(partition === undefined ? [] : [`partition: ${partition}`]),
@@ -258,16 +259,18 @@ export function pendingText(name: string, pending: Pending): string {
 }
 
 function tableOf(records: readonly DelayedRecord[]): string {
+  const hasJobIds = records.some(({ jobId }) => jobId !== undefined);
   const rows = records.map((record) => [
     new Date(record.atMs).toISOString(),
     record.id,
+    ...(hasJobIds ? [record.jobId ?? "-"] : []),
     record.cron === "" ? "-" : scheduleOf(record),
     record.key ?? "-",
     record.value ?? "-",
   ]);
   const problems = records.filter(({ problem }) => problem !== "");
   return [
-    table([["due", "id", "schedule", "key", "value"], ...rows]),
+    table([["due", "id", ...(hasJobIds ? ["job id"] : []), "schedule", "key", "value"], ...rows]),
     ...problems.map(({ id, problem }) => printable(`${id} could not be appended: ${problem}`)),
   ].join("\n");
 }

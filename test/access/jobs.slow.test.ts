@@ -49,7 +49,7 @@ test("cancelling, retrying and listing jobs", async (t) => {
   const records = Array.from({ length: 12 }, (_, at) => ({ value: `secret ${at}` }));
   await ok("POST /v1/records?topic=mail", { records });
   assert.match(await ok(`${STATE}&offset=0`), /"waiting".*"group_missing":true/);
-  for (const route of [STATE, `${LIST}finished`, `${LIST}dead&limit=1001`]) {
+  for (const route of [STATE, `${LIST}cancelled`, `${LIST}dead&limit=1001`]) {
     assert.equal((await root.http(route)).status, 400);
   }
   const { leases } = JSON.parse(await ok(WORK, { max_leases: 6, wait_ms: 20_000 })) as {
@@ -62,6 +62,9 @@ test("cancelling, retrying and listing jobs", async (t) => {
   await ok("POST /v1/jobs/wait?topic=mail", { group, jobs: [{ offset: 5 }], wait_ms: 30_000 });
 
   assert.equal(await allowed(`${LIST}waiting`, /secret 6/), "reader,limited");
+  const RECORD = "GET /v1/jobs/record?topic=mail&group=mailer";
+  assert.equal(await allowed(`${RECORD}&offset=0`, /"dead".*secret 0/), "reader,limited");
+  assert.equal(await allowed(`${LIST}finished`, /"jobs":\[\]/), "reader,limited");
   assert.equal(await allowed(`${LIST}dead`, /secret 0/), "reader");
   assert.equal(
     await allowed(CANCEL, CHANGED, (at) => ({ group, offset: 6 + at })),

@@ -284,6 +284,8 @@ const ROWS: Record<
         group: "workers",
         jobs: [{ partition: 0, offset: 0 }],
       }),
+      control("GetJob", { ...orders, group: "workers", partition: 0, offset: 0 }),
+      http("GET /v1/jobs/record?topic=orders&group=workers&partition=0&offset=0"),
       control("ListJobs", { ...orders, group: "workers", state: "waiting" }),
       http("GET /v1/jobs?topic=orders&group=workers&state=waiting"),
       control("GetJobCounts", { ...orders, group: "workers" }),

@@ -65,6 +65,7 @@ function start(
   return {
     requests,
     sent: () => requests.map(({ ids }) => ids.join()),
+    cancel: (jobId: string) => changes.submit(TOPIC, [{ jobId, cancel: true }], undefined),
     produce: (options: object) => changes.produce(TOPIC, RECORD, options as ScheduleOptions),
     submit: (...ids: string[]) =>
       changes.submit(
@@ -104,6 +105,12 @@ for (const kind of ["node", "browser"] as const) {
         requests.map((request) => request.ids.length),
         [ids.length, 2],
       );
+    });
+
+    test("no job follows the cancellation of a job in the same request", async (t) => {
+      const { sent, submit, cancel } = start(t, kind);
+      await Promise.all([submit("a"), cancel("a"), cancel("b"), submit("a"), submit("c")]);
+      assert.deepEqual(sent(), ["a,a,b", "a,c"]);
     });
 
     test("a rejected batch is halved, in order, until only the faulty call fails", async (t) => {

@@ -51,8 +51,14 @@ async function uses(
     if (job.record.isValid) job.record.value satisfies number;
     await web.retryJob("g", job);
   }
-  // @ts-expect-error Finished jobs cannot be listed.
-  web.jobs("g", { state: "finished" });
+  for await (const job of web.jobs("g", { state: "finished" })) job.offset satisfies number;
+  // @ts-expect-error Cancelled jobs cannot be listed.
+  web.jobs("g", { state: "cancelled" });
+  const { record, priority } = await topic.typed<number>().jobState("g", delayed, { record: true });
+  if (record?.isValid === true) record.value satisfies number;
+  priority satisfies "high" | "normal" | "low" | undefined;
+  await whole.reschedule({ jobId }, { delayMs: 0 });
+  await web.cancel(delayed);
   // @ts-expect-error An id must be passed as { jobId }.
   await topic.cancelJob("g", "a");
 }
@@ -69,3 +75,18 @@ async function annotates(topic: Topic): Promise<void> {
 }
 
 test("the annotations in the upgrade notes restore the types of 0.8.0", () => assert.ok(annotates));
+
+function stubs(ids: string[], topic: Topic): Pick<Topic, "cancel" | "tryCancel" | "jobs"> {
+  const counts = { waiting: 0, active: 0, retrying: 0, dead: 0 };
+  const first: Parameters<Topic["reschedule"]>[0] = "a";
+  return {
+    cancel: (id) => Promise.resolve(void ids.push(id, first)),
+    tryCancel: (id, options) => topic.tryCancel(id.trim(), options),
+    jobs: (group, options) => {
+      counts[options.state] += 1;
+      return topic.jobs(group, options);
+    },
+  };
+}
+
+test("stubs see only the ids and the states of 0.8.0", () => assert.ok(stubs));

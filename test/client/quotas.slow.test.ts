@@ -424,6 +424,7 @@ describe("consumer_byte_rate", () => {
     await until(async () => (await server.usage("operator"))?.consumerByteRate === 1);
     const fields: Partial<Record<string, Record<string, string>>> = {
       GetPending: { id: "later" },
+      GetJob: { group: "g", partition: "0", offset: "0" },
       ListJobs: { group: "g", state: "waiting" },
     };
     // proglog's own clients would find the leader, and call it directly.

@@ -1,6 +1,6 @@
 /** The admin methods for worker groups, Kafka groups and delayed records. */
 import { UNNAMED_SENDER, withPrincipal } from "#base";
-import type { Sender } from "#base";
+import type { PendingName, Sender } from "#base";
 import type { GroupAdmin } from "#groups/admin";
 import type { Consumers } from "#groups/consumers/driver";
 import type { CallAccess, WorkCaller } from "#server/service";
@@ -9,30 +9,34 @@ import { partitionOf } from "./request-fields.ts";
 
 export function groupMethods(
   admin: GroupAdmin,
-  consumers: Pick<Consumers, "delayed" | "pending" | "pendingPage" | "reschedule" | "tryCancel">,
+  consumers: Pick<
+    Consumers,
+    "delayed" | "hasDelayedJob" | "pending" | "pendingPage" | "reschedule" | "tryCancel"
+  >,
 ): SomeHandlers {
+  /** After a call has found nothing: whether the client has passed a `jobId` as the id. */
+  const hint = async (topic: string, { id }: PendingName, caller: WorkCaller) =>
+    id && (await consumers.hasDelayedJob(topic, id, caller)) ? { isJobId: true } : {};
   return {
     ListDelayed: (request, _access, signal) =>
       consumers.delayed(partitionOf(request).topic, signal),
     ListPending: (request, _access, signal) =>
       consumers.pendingPage(partitionOf(request).topic, request, signal),
-    GetPending: async (request, ...call) => ({
-      record: await consumers.pending(partitionOf(request).topic, request.id, callerOf(...call)),
-    }),
-    Reschedule: async (request, ...call) => ({
-      wasPending: await consumers.reschedule(
-        partitionOf(request).topic,
-        request,
-        callerOf(...call),
-      ),
-    }),
-    TryCancel: async (request, ...call) => ({
-      wasPending: await consumers.tryCancel(
-        partitionOf(request).topic,
-        request.id,
-        callerOf(...call),
-      ),
-    }),
+    GetPending: async (request, ...call) => {
+      const args = [partitionOf(request).topic, request, callerOf(...call)] as const;
+      const record = await consumers.pending(...args);
+      return { record, ...(record === null && (await hint(...args))) };
+    },
+    Reschedule: async (request, ...call) => {
+      const args = [partitionOf(request).topic, request, callerOf(...call)] as const;
+      const wasPending = await consumers.reschedule(...args);
+      return { wasPending, ...(!wasPending && (await hint(...args))) };
+    },
+    TryCancel: async (request, ...call) => {
+      const args = [partitionOf(request).topic, request, callerOf(...call)] as const;
+      const wasPending = await consumers.tryCancel(...args);
+      return { wasPending, ...(!wasPending && (await hint(...args))) };
+    },
     ListGroups: (request, access) => admin.list(request, access),
     ListReaders: (request, access) => admin.readers(request, access),
     DescribeGroup: (request, access) => admin.ask("describe", request, access),

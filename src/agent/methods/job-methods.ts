@@ -31,6 +31,12 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
       const { jobs, key, caller, noted } = await open(request, ...call);
       return noted(await jobs.stateOf(key, request, caller));
     },
+    GetJob: async (request, access, signal, sender) => {
+      const { jobs, key, caller, noted } = await open(request, access, signal, sender);
+      if (hasGate && access === undefined) throw unidentified();
+      access?.check(key.topic);
+      return noted(await jobs.detailsOf(key, request, caller));
+    },
     WaitForJobs: async (request, ...call) => {
       const { jobs: positions = [], waitMs = 0 } = request;
       const { jobs, key, caller, noted } = await open(request, ...call);

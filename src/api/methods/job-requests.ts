@@ -4,7 +4,7 @@ import type { CancelJobsRequest, GetJobCountsRequest } from "#base";
 import type { GetJobStateRequest, JobPosition, ListJobsRequest, WaitForJobsRequest } from "#base";
 import { waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
 
-const LISTED_STATES: readonly string[] = ["waiting", "active", "retrying", "dead"];
+const LISTED_STATES: readonly string[] = ["waiting", "active", "retrying", "dead", "finished"];
 const LISTED_JOBS_MAX = 1_000;
 const SEARCH_CHARS_MAX = 1_024;
 
@@ -28,10 +28,13 @@ export function withValidJobs(request: WaitForJobsRequest): WaitForJobsRequest {
 }
 
 export function withValidJobQuery(request: ListJobsRequest): ListJobsRequest {
-  const { group, state, limit = 0, search = "" } = request;
+  const { group, state, only, limit = 0, search = "" } = request;
   checkConsumerName(group);
   if (!LISTED_STATES.includes(state)) {
     throw invalid(`"state" must be one of ${LISTED_STATES.join(", ")}`);
+  }
+  if (only !== undefined && (state !== "waiting" || (only !== "delayed" && only !== "queued"))) {
+    throw invalid('"only" must be delayed or queued, and needs the state waiting');
   }
   if (limit > LISTED_JOBS_MAX) {
     throw invalid(`"limit" must be at most ${LISTED_JOBS_MAX}, not ${limit}`);

@@ -211,7 +211,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   Reschedule: {
     ...CHANGES_PENDING,
     checked: (request) => {
-      checkPendingCall(request.log, request.id, request);
+      checkPendingCall(request.log, request, request);
       return request;
     },
     http: "POST /v1/topics/pending/reschedule",
@@ -265,6 +265,14 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     ...READS_JOBS,
     checked: withValidJob,
     http: "GET /v1/jobs/state",
+  },
+  // This is not an option of `GetJobState`, which no read quota may delay, and whose responses are all small.
+  GetJob: {
+    ...READS_JOBS,
+    applicationCall: "large",
+    returnsRecords: true,
+    checked: withValidJob,
+    http: "GET /v1/jobs/record",
   },
   WaitForJobs: {
     ...READS_JOBS,
@@ -360,7 +368,7 @@ function withValidQuotas(request: ControlRequest<"SetQuotas">): ControlRequest<"
 }
 
 function withValidId(request: ControlRequest<"TryCancel">): ControlRequest<"TryCancel"> {
-  checkPendingCall(request.log, request.id);
+  checkPendingCall(request.log, request);
   return request;
 }
 

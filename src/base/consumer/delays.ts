@@ -5,7 +5,7 @@
 import { ProglogError, rejected } from "../errors.ts";
 import { describeValue } from "../input/describe-value.ts";
 import type { Delay } from "../field-types.ts";
-import type { ScheduleChange, ScheduleRequest } from "../gen/messages.ts";
+import type { GetPendingRequest, ScheduleChange, ScheduleRequest } from "../gen/messages.ts";
 import * as limits from "../limits.ts";
 import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
@@ -34,21 +34,30 @@ export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   for (const change of changes) checkChange(change);
 }
 
+/** Names a pending record in one of three ways. `id` is empty unless it is used. */
+export type PendingName = Pick<GetPendingRequest, "id" | "jobId" | "receipt">;
+
 /**
- * Validates a call that addresses a pending delayed record by its id. If the call reschedules the record, `time` is its
- * new due time. Throws `INVALID_ARGUMENT`.
+ * Validates a call that addresses one pending record. If the call reschedules the record, `time` is its new due time.
+ * Throws `INVALID_ARGUMENT`.
  */
 export function checkPendingCall(
   topic: string | undefined,
-  id: string | undefined,
+  { id = "", jobId, receipt }: Partial<PendingName>,
   time?: Pick<ScheduleChange, "delayMs" | "atMs">,
 ): void {
-  checkText("id", id ?? "");
+  checkText("jobId", jobId);
+  checkText("receipt", receipt);
+  if ((jobId ?? receipt) === undefined) {
+    checkText("id", id);
+  } else if (id !== "" || (jobId !== undefined && receipt !== undefined)) {
+    throw rejected("id, jobId and receipt are mutually exclusive: set only one of them");
+  }
   const { delayMs, atMs } = time ?? { delayMs: 0 };
   if ((delayMs === undefined) === (atMs === undefined)) {
     throw rejected("to reschedule a record, specify either delayMs or at");
   }
-  const changes = [{ id, record: { value: null }, delayMs, atMs }];
+  const changes = [{ record: { value: null }, delayMs, atMs }];
   checkSchedule({ topic: topic || DEFAULT_TOPIC, changes });
 }
 
@@ -83,13 +92,16 @@ export function checkChange(change: ScheduleChange): void {
   if (jobId !== undefined && (id ?? cron) !== undefined) {
     throw rejected("jobId cannot be combined with id or cron");
   }
-  if (change.callToken !== undefined && jobId === undefined) {
-    throw rejected("callToken requires jobId");
+  if (change.callToken !== undefined && (jobId === undefined || change.cancel === true)) {
+    throw rejected("callToken requires jobId and a record");
   }
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
-    if (id !== undefined && times === 0 && (record ?? dedupeId) === undefined) return;
-    throw rejected("cancel requires an id and cannot be combined with a record, time or dedupeId");
+    const isNamed = (id ?? jobId) !== undefined;
+    if (isNamed && times === 0 && (record ?? dedupeId) === undefined) return;
+    throw rejected(
+      "cancel requires an id or a jobId, and cannot be combined with a record, time or dedupeId",
+    );
   }
   if (record === undefined) {
     throw rejected("each schedule change must either include a record or set cancel");

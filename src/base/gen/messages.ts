@@ -559,6 +559,8 @@ export interface DelayedRecord {
   readonly problem: string;
   /** "skip" for a schedule that skips occurrences while the previous one is unfinished. */
   readonly overlap?: string;
+  /** The `job_id` with which the record was added, if any. */
+  readonly jobId?: string;
 }
 
 export interface DelayedRecords {
@@ -593,8 +595,12 @@ export interface PendingPage {
 }
 
 export interface GetPendingRequest {
-  /** Required. The id of the pending record or schedule. */
+  /** The id of the pending record or schedule. Leave it empty if you set `job_id` or `receipt`. */
   readonly id: string;
+  /** The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`. */
+  readonly jobId?: string | undefined;
+  /** The receipt of a delayed job, which means that job even if its `job_id` has been reused. */
+  readonly receipt?: string | undefined;
 }
 
 export interface PendingHeader {
@@ -627,31 +633,45 @@ export interface PendingMessage {
   readonly problem: string;
   /** "skip" for a schedule that skips occurrences while the previous one is unfinished. */
   readonly overlap?: string;
+  /** The `job_id` with which the record was added, if any. */
+  readonly jobId?: string;
 }
 
 export interface GetPendingResponse {
   /** The pending record. Not set if no pending record has this id. */
   readonly record: PendingMessage | null;
+  /** No pending record has the given `id`, but a delayed job has it as its `job_id`. */
+  readonly isJobId?: boolean;
 }
 
 /** Set either `delay_ms` or `at_ms`. */
 export interface RescheduleRequest {
-  /** Required. The id of the pending record or schedule. */
+  /** The id of the pending record or schedule. Leave it empty if you set `job_id` or `receipt`. */
   readonly id: string;
   /** The new delay, measured from now. With 0, the record is appended before the response is sent. */
   readonly delayMs?: number | undefined;
   /** The new due time, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
+  /** The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`. */
+  readonly jobId?: string | undefined;
+  /** The receipt of a delayed job, which means that job even if its `job_id` has been reused. */
+  readonly receipt?: string | undefined;
 }
 
 export interface PendingChange {
   /** If false, nothing was changed: the record was already released or cancelled, or never existed. */
   readonly wasPending: boolean;
+  /** No pending record has the given `id`, but a delayed job has it as its `job_id`. */
+  readonly isJobId?: boolean;
 }
 
 export interface TryCancelRequest {
-  /** Required. The id of the pending record or schedule. */
+  /** The id of the pending record or schedule. Leave it empty if you set `job_id` or `receipt`. */
   readonly id: string;
+  /** The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`. */
+  readonly jobId?: string | undefined;
+  /** The receipt of a delayed job, which means that job even if its `job_id` has been reused. */
+  readonly receipt?: string | undefined;
 }
 
 export type ListRefusalsRequest = object;
@@ -1065,6 +1085,35 @@ export interface JobReport {
   readonly index?: number;
   /** Only over HTTP, for a request without `receipt` and `job_id`: the job was cancelled. Its `state` is then `unknown`, because clients up to version 0.7.0 do not expect `cancelled`. */
   readonly cancelled?: boolean;
+  /** Only from GetJob and ListJobs, in a topic with priorities: `high`, `normal` or `low`. */
+  readonly priority?: string;
+  /** Only from GetJob and ListJobs: when the job was added, in milliseconds since 1970. The server knows that while it remembers the job's id. For other jobs, this is the timestamp of the record, which a delayed job gets when it is due. */
+  readonly addedAtMs?: number;
+}
+
+/** A job's record. Once that is deleted, the job's dead letter takes its place, if you may read the dead-letter queue. */
+export interface JobContent {
+  /** The record key, if it has one. */
+  readonly key: Uint8Array | null;
+  /** The record value, if it has one. */
+  readonly value: Uint8Array | null;
+  /** The record headers, in order. */
+  readonly headers: readonly PendingHeader[];
+  /** The record's timestamp, or 0 if it will be timestamped on release. */
+  readonly timestampMs: number;
+  /** True if the content is missing, because it is too large for this response. Read the record at its offset. */
+  readonly omitted?: boolean;
+  /** Set if the content is that of the dead letter at this offset. */
+  readonly letterOffset?: number;
+}
+
+export interface GetJobResponse {
+  /** The job's state. A delayed job has a `receipt`. */
+  readonly status: JobReport;
+  /** Not set if the record is no longer stored. */
+  readonly record: JobContent | null;
+  /** True if the group does not exist. Its jobs wait until a worker creates it. */
+  readonly groupMissing?: boolean;
 }
 
 /** Refers to a job. Servers up to version 0.7.0 reject it unless it has an offset. */
@@ -1129,7 +1178,7 @@ export interface RetryJobRequest {
 export interface ListJobsRequest {
   /** Required. The group name. */
   readonly group: string;
-  /** Required. One of `waiting`, `active`, `retrying` and `dead`. */
+  /** Required. One of `waiting`, `active`, `retrying`, `dead` and `finished`. Finished jobs are listed latest append first. */
   readonly state: JobState;
   /** The `next` of the previous page. */
   readonly after?: string | undefined;
@@ -1139,6 +1188,8 @@ export interface ListJobsRequest {
   readonly search?: string | undefined;
   /** Also lists the dead letters that no longer belong to a job, such as those from before a reset, which have no position. Redriven jobs then have a `letter_offset` too. */
   readonly allLetters?: boolean | undefined;
+  /** With the state `waiting`: `delayed` lists only the delayed and postponed jobs, which have a `next_attempt_at_ms`, and `queued` only the others. Over gRPC, servers up to version 0.8.0 ignore it. */
+  readonly only?: string | undefined;
 }
 
 export interface ListedJob {
@@ -1445,7 +1496,7 @@ export interface TopicInfo {
 export interface ScheduleChange {
   /** The record to append. */
   readonly record?: RecordInput | undefined;
-  /** Removes the pending record with `id`. Set it instead of `record`. */
+  /** Removes the pending record with `id`, or the delayed job with `job_id`. Set it instead of `record`. */
   readonly cancel?: boolean | undefined;
   /** Replaces the pending record with this id. Default: a new id. */
   readonly id?: string | undefined;
@@ -1606,6 +1657,8 @@ export interface ScheduleResult {
   readonly term?: number;
   /** The record's timestamp. Set with `offset`. */
   readonly timestampMs?: number;
+  /** For a cancellation: no pending record has the given `id`, but a delayed job has it as its `job_id`. */
+  readonly isJobId?: boolean;
   /** The record's partition. Set with `offset`. */
   readonly partition?: number;
   /** Distinguishes the topic from earlier ones with the same name. Set with `offset`. */
@@ -1680,6 +1733,8 @@ export interface ControlMethods {
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
   /** Returns the state of a record in a worker group. It needs the permission `consume`. */
   GetJobState: { readonly request: GetJobStateRequest; readonly response: JobReport };
+  /** Like GetJobState, with the job's record and priority. It needs the permission `consume`. */
+  GetJob: { readonly request: GetJobStateRequest; readonly response: GetJobResponse };
   /** Waits until at least one of the given jobs is finished, dead, cancelled or unknown. It needs the permission `consume`. */
   WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
   /** Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord, and raise the log to feature level 8. */

@@ -293,7 +293,13 @@ function takeBatch<Encoded extends { readonly length: number }>(
   let length = 0;
   let changes = 0;
   let crons = 0;
+  let cancelsJob = false;
   for (let next = queue.peek(); next !== undefined; next = queue.peek()) {
+    if (hasJobId(next)) {
+      // If a request cancelled an id and then reused it, its retry would cancel the new job, and not add it again.
+      if (cancelsJob && next.change.cancel !== true) break;
+      cancelsJob = next.change.cancel === true;
+    }
     for (const each of next.encoded) length += each.length;
     changes += next.encoded.length;
     crons += Number(next.change.cron !== undefined);

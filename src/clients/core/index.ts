@@ -15,6 +15,7 @@ export type * from "./jobs/job-types.ts";
 export type * from "./jobs/lookup-types.ts";
 export * from "./jobs/jobs.ts";
 export { jobIdUnsupported } from "./jobs/references.ts";
+export { isDelayedJob, type JobDetails } from "./jobs/job-reports.ts";
 export { type JobPorts, TopicJobs } from "./jobs/topic-jobs.ts";
 export type * from "./pending.ts";
 export { PriorityTopics } from "./priorities.ts";

@@ -1,14 +1,18 @@
-/** The topic methods that look up a pending record by its id. */
-import { checkPendingCall, ProglogError, readable } from "#base";
-import type { RecordHeader, ValueReader } from "#base";
+/** The topic methods that look up a pending record by its id, or by a reference to its job. */
+import { checkPendingCall, hasCode, ProglogError, readable } from "#base";
+import type { PendingName, RecordHeader, ScheduleChange, ScheduleResult, ValueReader } from "#base";
 import type { AdminPorts } from "./admin/admin.ts";
 import { checkOptions } from "./admin/options.ts";
 import type { SignalOptions } from "./admin/options.ts";
+import type { JobReference } from "./jobs/job-types.ts";
+import { needsUpgrade, referenceOf } from "./jobs/references.ts";
 import { delayOf } from "./schedule.ts";
 
 /** A pending delayed record or schedule. */
 export interface PendingRecord extends ValueReader {
   readonly id: string;
+  /** The `jobId` with which the record was added, if any. */
+  readonly jobId?: string;
   /** When the record is due; for a schedule, its next occurrence. */
   readonly at: Date;
   readonly key: Uint8Array | null;
@@ -31,6 +35,9 @@ export type RescheduleOptions = SignalOptions &
     | { readonly at: Date | number; readonly delayMs?: undefined }
   );
 
+/** How release 0.8.0 rejects a request that names a job instead of an id. */
+const LACKS_JOB_IDS = /^id must be|^cancel requires an id and|unknown .*"(job_id|receipt)"/;
+
 /** The pending-record calls for one topic. With `create`, a missing topic counts as having no pending records. */
 export class PendingCalls {
   readonly #ports: AdminPorts;
@@ -43,16 +50,21 @@ export class PendingCalls {
     this.#create = create;
   }
 
-  async get(id: string, options: SignalOptions): Promise<PendingRecord | undefined> {
+  async get(
+    given: string | JobReference,
+    options: SignalOptions,
+  ): Promise<PendingRecord | undefined> {
     checkOptions("pending()", options, { signal: true });
-    checkPendingCall(this.#log, id);
-    const call = this.#ports.call("GetPending", { log: this.#log, id }, options.signal);
-    const { record = null } = (await this.#unlessMissing(call)) ?? {};
+    const name = this.#nameOf(given);
+    if (name === undefined) return undefined;
+    const call = this.#ports.call("GetPending", { log: this.#log, ...name }, options.signal);
+    const { record = null } = (await this.#responseOf("pending", name, call)) ?? {};
     if (record === null) return undefined;
-    const { atMs, key, value, headers, timestampMs, partition } = record;
+    const { id, jobId, atMs, key, value, headers, timestampMs, partition } = record;
     const { cron, timeZone, overlap, problem } = record;
     return readable({
       id,
+      ...(jobId !== undefined && { jobId }),
       at: new Date(atMs),
       key,
       value,
@@ -66,26 +78,90 @@ export class PendingCalls {
     });
   }
 
-  async reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+  async reschedule(given: string | JobReference, options: RescheduleOptions): Promise<boolean> {
     checkOptions("reschedule()", options, { delayMs: true, at: true, signal: true });
     const { delayMs, atMs } = delayOf(options);
-    const request = { log: this.#log, id, delayMs, atMs };
-    checkPendingCall(this.#log, id, request);
+    const name = this.#nameOf(given, { delayMs, atMs });
+    if (name === undefined) return false;
+    const request = { log: this.#log, ...name, delayMs, atMs };
     const call = this.#ports.call("Reschedule", request, options.signal);
-    return (await this.#unlessMissing(call))?.wasPending ?? false;
+    return (await this.#responseOf("reschedule", name, call))?.wasPending ?? false;
   }
 
-  async tryCancel(id: string, options: SignalOptions): Promise<boolean> {
-    checkOptions("tryCancel()", options, { signal: true });
-    checkPendingCall(this.#log, id);
-    const call = this.#ports.call("TryCancel", { log: this.#log, id }, options.signal);
-    return (await this.#unlessMissing(call))?.wasPending ?? false;
+  async tryCancel(
+    given: string | JobReference,
+    options: SignalOptions,
+    method = "tryCancel",
+  ): Promise<boolean> {
+    checkOptions(`${method}()`, options, { signal: true });
+    const name = this.#nameOf(given);
+    if (name === undefined) return false;
+    const call = this.#ports.call("TryCancel", { log: this.#log, ...name }, options.signal);
+    return (await this.#responseOf(method, name, call))?.wasPending ?? false;
   }
 
-  #unlessMissing<T>(call: Promise<T>): Promise<T | undefined> {
-    return call.catch((caught: unknown) => {
+  /** `submit` keeps the order with the client's earlier appends to the topic. */
+  async cancel(
+    given: string | JobReference,
+    options: SignalOptions,
+    submit: (change: ScheduleChange) => Promise<readonly ScheduleResult[]>,
+  ): Promise<void> {
+    this.#ports.warnings.ofOptions("cancel()", options, { signal: true });
+    const name = isReference(given) ? this.#nameOf(given) : { id: given };
+    if (name === undefined) return;
+    const { id, jobId, receipt } = name;
+    // A receipt shows that the job's append is complete, so this call cannot overtake it.
+    if (receipt !== undefined) {
+      await this.tryCancel(given, { signal: options.signal }, "cancel");
+      return;
+    }
+    const results = submit(jobId === undefined ? { id, cancel: true } : { jobId, cancel: true });
+    await this.#responseOf(
+      "cancel",
+      name,
+      results.then(([result]) => result as ScheduleResult),
+    );
+  }
+
+  #nameOf(
+    given: string | JobReference,
+    time?: Parameters<typeof checkPendingCall>[2],
+  ): PendingName | undefined {
+    const name = isReference(given) ? nameOfJob(given) : { id: given };
+    if (name === undefined) return undefined;
+    checkPendingCall(this.#log, name, time);
+    return name;
+  }
+
+  async #responseOf<T extends { readonly isJobId?: boolean }>(
+    method: string,
+    { id }: PendingName,
+    call: Promise<T>,
+  ): Promise<T | undefined> {
+    const response = await call.catch((caught: unknown) => {
       if (this.#create && ProglogError.from(caught).code === "UNKNOWN_LOG") return undefined;
+      if (id === "" && hasCode(caught, "INVALID_ARGUMENT") && LACKS_JOB_IDS.test(caught.message)) {
+        throw needsUpgrade(`${method}() with a job instead of an id`, caught);
+      }
       throw caught;
     });
+    if (response?.isJobId === true) {
+      this.#ports.warnings.once(
+        `${method}() found nothing in the topic "${this.#log}", because its argument is the jobId of a delayed job, and a string means the option "id": use ${method}({ jobId })`,
+      );
+    }
+    return response;
   }
+}
+
+function isReference(given: string | JobReference): given is JobReference {
+  return typeof given === "object" && (given as unknown) !== null;
+}
+
+/** Returns undefined for a job that has been appended, and so is not pending. */
+function nameOfJob(given: JobReference & { readonly id?: string }): PendingName | undefined {
+  const job = referenceOf(given, undefined);
+  // A result from below feature level 8 has no receipt, but it has the id of its pending record.
+  if (job === undefined) return given.id ? { id: given.id } : undefined;
+  return job.offset === undefined ? { id: "", jobId: job.jobId, receipt: job.receipt } : undefined;
 }

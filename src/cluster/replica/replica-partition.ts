@@ -1,7 +1,7 @@
 import { abortError, offsetOutOfRange, ProglogError } from "#base";
 import type { Clock, Isolation, Labels, Observer } from "#base";
 import { awaitsCopy, skipErased, topicWithId } from "#storage/log";
-import type { Log, OffsetRange, PartitionRecords } from "#storage/log";
+import type { FoundBatch, Log, OffsetRange, PartitionRecords } from "#storage/log";
 import { checkOffset } from "./appends/checks.ts";
 import * as logLimits from "../../storage/log/limits.ts";
 import type { Repair } from "./repair.ts";
@@ -130,6 +130,16 @@ export class ReplicaPartition {
     return this.#records.offsetAtTime(timestampMs).catch((error: unknown) => {
       if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
       return this.#repeatWithCopy(() => this.#records.offsetAtTime(timestampMs), signal);
+    });
+  }
+
+  async appendsFrom(offset: number, end: number, maxBytes: number): Promise<FoundBatch[]> {
+    const options = { maxBytes, limitOffset: Math.min(end, this.highWatermark) };
+    const read = async (): Promise<FoundBatch[]> =>
+      (await this.#records.readFound?.(offset, options)) ?? [];
+    return read().catch((error: unknown) => {
+      if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
+      return this.#repeatWithCopy(read, undefined);
     });
   }
 

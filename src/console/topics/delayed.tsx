@@ -110,7 +110,12 @@ function List(
   const [cancelled, cancel] = useState<DelayedRecord>();
   const columns: Column<DelayedRecord>[] = [
     { title: "Due", cell: ({ atMs }) => <span class="wrapped">{formatZonedTime(atMs)}</span> },
-    { title: "Id", cell: ({ id }) => <Printable class="name" href={hrefWith({ id })} text={id} /> },
+    {
+      title: "Id",
+      cell: ({ id, jobId }) => (
+        <Printable class="name" href={hrefWith({ id })} text={jobId ?? id} />
+      ),
+    },
     {
       title: "Schedule",
       hiddenOn: "phone",
@@ -123,7 +128,11 @@ function List(
     title: "Action",
     width: "s",
     cell: (record) => (
-      <Button small label={`Cancel ${printable(record.id)}`} onClick={() => cancel(record)}>
+      <Button
+        small
+        label={`Cancel ${printable(record.jobId ?? record.id)}`}
+        onClick={() => cancel(record)}
+      >
         Cancel
       </Button>
     ),
@@ -168,6 +177,7 @@ function List(
         <CancelDialog
           topic={topic}
           id={cancelled.id}
+          name={cancelled.jobId ?? cancelled.id}
           isSchedule={cancelled.cron !== ""}
           onClose={() => cancel(undefined)}
         />

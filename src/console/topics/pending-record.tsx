@@ -34,15 +34,30 @@ interface Named {
   readonly id: string;
 }
 
+/** Lists show a job under its `jobId`, so a search must find that too. */
+async function find({ topic, id }: Named, signal: AbortSignal): Promise<PendingRecord | null> {
+  const record = await log.topic(topic).pending(id, { signal });
+  if (record !== undefined) return record;
+  try {
+    return (await log.topic(topic).pending({ jobId: id }, { signal })) ?? null;
+  } catch (caught) {
+    // A leader running release 0.8.0 or earlier rejects the request.
+    if (ProglogError.from(caught).code === "INVALID_ARGUMENT") return null;
+    throw caught;
+  }
+}
+
 export function PendingDetails(
   props: Named & { readonly mayChange: boolean; readonly listHref: string },
 ): VNode {
-  const { topic, id } = props;
+  const { topic } = props;
   const { data, error } = usePoll(
-    id,
-    async (signal) => (await log.topic(topic).pending(id, { signal })) ?? null,
+    props.id,
+    (signal) => find(props, signal),
     limits.pendingRecordPollMs,
   );
+  const id = data?.id ?? props.id;
+  const name = data?.jobId ?? id;
   const [dialog, open] = useState<"release" | "move" | "cancel">();
   const back = (
     <a class="button" href={props.listHref}>
@@ -60,14 +75,20 @@ export function PendingDetails(
           <Button icon="clock" onClick={() => open("move")}>
             Reschedule
           </Button>
-          <Button icon="trash" label={`Cancel ${printable(id)}`} onClick={() => open("cancel")}>
+          <Button icon="trash" label={`Cancel ${printable(name)}`} onClick={() => open("cancel")}>
             Cancel
           </Button>
         </>
       )}
     </>
   );
-  const shared = { topic, id, isSchedule: Boolean(data?.cron), onClose: () => open(undefined) };
+  const shared = {
+    topic,
+    id,
+    name,
+    isSchedule: Boolean(data?.cron),
+    onClose: () => open(undefined),
+  };
   return (
     <>
       <Problem error={error} />
@@ -88,7 +109,7 @@ export function PendingDetails(
         </div>
       ) : (
         <div class="pending-record">
-          <Card title={printable(id)} actions={actions}>
+          <Card title={printable(name)} actions={actions}>
             {data ? (
               <Content record={data} />
             ) : (
@@ -140,14 +161,16 @@ function Content({ record }: { readonly record: PendingRecord }): VNode {
 }
 
 interface DialogProps extends Named {
+  /** The `jobId`, or else the id. */
+  readonly name: string;
   readonly isSchedule: boolean;
   readonly onClose: () => void;
 }
 
-function ReleaseDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
+function ReleaseDialog({ topic, id, name, isSchedule, onClose }: DialogProps): VNode {
   const release = async (signal: AbortSignal): Promise<void> => {
     if (!(await log.topic(topic).reschedule(id, { delayMs: 0, signal }))) throw invalid(WAS_GONE);
-    toast(`${printable(id)} was released.`);
+    toast(`${printable(name)} was released.`);
   };
   return (
     <FormDialog
@@ -157,7 +180,7 @@ function ReleaseDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
       onClose={onClose}
     >
       <p>
-        The record with the id <code class="literal">{printable(id)}</code> will be appended to{" "}
+        The record with the id <code class="literal">{printable(name)}</code> will be appended to{" "}
         {topic}.
         {isSchedule &&
           " If the schedule does not allow overlapping runs, this run will be skipped unless the previous one has finished. Later runs will occur at the usual times."}
@@ -169,6 +192,7 @@ function ReleaseDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
 function MoveDialog({
   topic,
   id,
+  name,
   isSchedule,
   at,
   onClose,
@@ -177,7 +201,7 @@ function MoveDialog({
   const chosen = new Date(time);
   const move = async (signal: AbortSignal): Promise<void> => {
     if (!(await log.topic(topic).reschedule(id, { at: chosen, signal }))) throw invalid(WAS_GONE);
-    toast(`${printable(id)} was rescheduled.`);
+    toast(`${printable(name)} was rescheduled.`);
   };
   return (
     <FormDialog
@@ -199,11 +223,11 @@ function MoveDialog({
   );
 }
 
-export function CancelDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
+export function CancelDialog({ topic, id, name, isSchedule, onClose }: DialogProps): VNode {
   const cancel = async (signal: AbortSignal): Promise<void> => {
     try {
       if (!(await log.topic(topic).tryCancel(id, { signal }))) throw invalid(WAS_GONE);
-      toast(`${printable(id)} was removed.`);
+      toast(`${printable(name)} was removed.`);
     } catch (caught) {
       if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
       // A leader running release 0.4.0 cannot tell whether the record was pending.
@@ -219,8 +243,8 @@ export function CancelDialog({ topic, id, isSchedule, onClose }: DialogProps): V
       onClose={onClose}
     >
       <p>
-        <code class="literal">{printable(id)}</code> will be removed. Records that have already been
-        appended will remain in the topic.
+        <code class="literal">{printable(name)}</code> will be removed. Records that have already
+        been appended will remain in the topic.
       </p>
     </FormDialog>
   );

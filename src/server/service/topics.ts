@@ -259,6 +259,12 @@ export interface PartitionReader extends TopicPartition {
   offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined>;
 
   /**
+   * Reads the batches from `offset` up to `end`, like `read`, to find out when each was appended. It always reads the
+   * disk, and finds nothing in the topic `default`.
+   */
+  appendsFrom?(offset: number, end: number, maxBytes: number): Promise<readonly StoredAppend[]>;
+
+  /**
    * Calls back after each increase of the high watermark or the stable offset. Returns a function that
    * unsubscribes. The listener must not throw.
    */
@@ -304,6 +310,16 @@ export interface PartitionReader extends TopicPartition {
    * must have been returned by this view's `read`.
    */
   storedBytesOf?(batch: Uint8Array, offset: number): number | undefined;
+}
+
+/** The offsets of a batch, and the entry that appended it. Entries order the batches of different partitions. */
+export interface StoredAppend {
+  readonly from: number;
+  readonly to: number;
+  readonly appendedAt: number;
+  /** After a compaction, this is the entry that wrote the copy, but `appendedAt` is still the time of the original. */
+  readonly index: number;
+  readonly batch: Uint8Array;
 }
 
 /** Identifies the client behind a read, so that downloads from the archive can be shared round robin among clients. */

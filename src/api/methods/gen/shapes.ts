@@ -38,6 +38,7 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   SkipRecord: {"request":"SkipRecordRequest","response":"SkipRecordResponse"},
   ChangeGroup: {"request":"ChangeGroupRequest","response":"ChangeGroupResponse"},
   GetJobState: {"request":"GetJobStateRequest","response":"JobReport"},
+  GetJob: {"request":"GetJobStateRequest","response":"GetJobResponse"},
   WaitForJobs: {"request":"WaitForJobsRequest","response":"EndedJobs"},
   CancelJob: {"request":"CancelJobRequest","response":"JobChange"},
   RetryJob: {"request":"RetryJobRequest","response":"JobChange"},
@@ -368,6 +369,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [7, "time_zone", "string"],
     [8, "problem", "string"],
     [9, "overlap", "string", { absent: "omitted" }],
+    [10, "job_id", "string", { absent: "omitted" }],
   ],
   "DelayedRecords": [
     [1, "count", "uint64"],
@@ -388,7 +390,9 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [5, "next", "string"],
   ],
   "GetPendingRequest": [
-    [1, "id", "string", { isRequired: true }],
+    [1, "id", "string"],
+    [2, "job_id", "string", { isOptional: true, absent: "undefined" }],
+    [3, "receipt", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "PendingHeader": [
@@ -407,21 +411,28 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [9, "time_zone", "string"],
     [10, "problem", "string"],
     [11, "overlap", "string", { absent: "omitted" }],
+    [12, "job_id", "string", { absent: "omitted" }],
   ],
   "GetPendingResponse": [
     [1, "record", "message", { message: "PendingMessage", isOptional: true, absent: "null" }],
+    [2, "is_job_id", "bool", { absent: "omitted" }],
   ],
   "RescheduleRequest": [
-    [1, "id", "string", { isRequired: true }],
+    [1, "id", "string"],
     [2, "delay_ms", "uint64", { isOptional: true, absent: "undefined" }],
     [3, "at_ms", "uint64", { isOptional: true, absent: "undefined" }],
+    [4, "job_id", "string", { isOptional: true, absent: "undefined" }],
+    [5, "receipt", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "PendingChange": [
     [1, "was_pending", "bool"],
+    [2, "is_job_id", "bool", { absent: "omitted" }],
   ],
   "TryCancelRequest": [
-    [1, "id", "string", { isRequired: true }],
+    [1, "id", "string"],
+    [2, "job_id", "string", { isOptional: true, absent: "undefined" }],
+    [3, "receipt", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "ListRefusalsRequest": [
@@ -656,6 +667,21 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [12, "group_missing", "bool", { absent: "omitted" }],
     [13, "index", "uint32", { isOptional: true, absent: "omitted" }],
     [14, "cancelled", "bool", { absent: "omitted" }],
+    [15, "priority", "string", { absent: "omitted" }],
+    [16, "added_at_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+  ],
+  "JobContent": [
+    [1, "key", "bytes", { isOptional: true, absent: "null" }],
+    [2, "value", "bytes", { isOptional: true, absent: "null" }],
+    [3, "headers", "message", { message: "PendingHeader", isList: true }],
+    [4, "timestamp_ms", "int64"],
+    [5, "omitted", "bool", { absent: "omitted" }],
+    [6, "letter_offset", "uint64", { isOptional: true, absent: "omitted" }],
+  ],
+  "GetJobResponse": [
+    [1, "status", "message", { message: "JobReport" }],
+    [2, "record", "message", { message: "JobContent", isOptional: true, absent: "null" }],
+    [3, "group_missing", "bool", { absent: "omitted" }],
   ],
   "JobPosition": [
     [1, "partition", "uint32", { isOptional: true, absent: "undefined" }],
@@ -699,6 +725,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [4, "limit", "uint32"],
     [5, "search", "string"],
     [6, "all_letters", "bool"],
+    [7, "only", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "ListedJob": [
@@ -1067,6 +1094,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [5, "offset", "uint64", { isOptional: true, absent: "omitted" }],
     [6, "term", "uint64", { isOptional: true, absent: "omitted" }],
     [7, "timestamp_ms", "int64", { isOptional: true, absent: "omitted" }],
+    [8, "is_job_id", "bool", { absent: "omitted" }],
     [20, "partition", "uint32", { isOptional: true, absent: "omitted" }],
     [21, "topic_epoch", "uint64", { isOptional: true, absent: "omitted" }],
   ],

@@ -55,7 +55,6 @@ import {
   type GroupTopicOptions,
   type ListOptions,
   type SortedPageOptions,
-  type JobPageOptions,
   type PendingPageOptions,
   type PermissionsOptions,
   quotaChangeOf,
@@ -67,6 +66,9 @@ import {
   topicChangeOf,
   type TransactionsOptions,
 } from "./options.ts";
+import { withOnly } from "../jobs/job-reports.ts";
+import type { JobPageOptions, ListableState } from "../jobs/job-types.ts";
+import type { StateArgument } from "../jobs/lookup-types.ts";
 
 /** What `Admin` needs from its client. */
 export interface AdminPorts {
@@ -278,10 +280,15 @@ export class Admin {
    *
    * @throws `UNKNOWN_METHOD` if the leader runs 0.7.0 or older.
    */
-  async jobPage(group: string, options: JobPageOptions): Promise<JobPage> {
+  jobPage<In extends string = "call">(
+    group: string,
+    options: JobPageOptions<StateArgument<In>>,
+  ): Promise<JobPage>;
+  async jobPage(group: string, options: JobPageOptions<ListableState>): Promise<JobPage> {
     checkScalar("the group name", "a string", group);
     const known = {
       state: true,
+      only: true,
       search: true,
       after: true,
       limit: true,
@@ -290,7 +297,8 @@ export class Admin {
     checkOptions("jobPage()", options, { ...GROUP_OPTIONS, ...known });
     const { topic, signal, ...query } = options;
     checkName(topic);
-    return this.#ports.call("ListJobs", { ...query, group, log: topic }, signal);
+    const page = await this.#ports.call("ListJobs", { ...query, group, log: topic }, signal);
+    return withOnly(page, query.only);
   }
 
   /** For a topic with `schema.validation`, returns the reasons for the leader's most recent rejections of records. */

@@ -171,22 +171,6 @@ export interface PendingPageOptions extends SignalOptions {
   readonly schedules?: boolean | undefined;
 }
 
-export interface JobPageOptions extends SignalOptions {
-  readonly topic: string;
-  readonly state: "waiting" | "active" | "retrying" | "dead";
-  /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
-  readonly search?: string | undefined;
-  /** The `next` of the previous page. */
-  readonly after?: string | undefined;
-  /**
-   * The page size, at most 1,000.
-   * @defaultValue 100
-   */
-  readonly limit?: number | undefined;
-  /** Also lists the dead letters that no longer belong to a job, such as those from before a reset. */
-  readonly allLetters?: boolean | undefined;
-}
-
 export interface PermissionsOptions extends SignalOptions {
   /** The topics to ask about. They need not exist. */
   readonly topics?: readonly string[] | undefined;

@@ -1,5 +1,5 @@
 /** The public types of the calls about jobs. */
-import type { CancellableState, JobState, RecordHeader, ValueReader } from "#base";
+import type { CancellableState, JobState, Priority, RecordHeader, ValueReader } from "#base";
 import type { SignalOptions } from "../admin/options.ts";
 
 /** Where a job's record is. */
@@ -78,11 +78,27 @@ export interface WaitForJobOptions extends SignalOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** The states that `jobs()` can list. */
+export interface JobStateOptions extends SignalOptions {
+  /** Adds the job's `record` and `priority` to the result. A read quota applies to such a call. */
+  readonly record?: boolean | undefined;
+}
+
+/** What `jobState` adds with the option `record`. */
+export interface JobContents<R = JobRecord> {
+  /** Absent once the record is deleted or erased, unless the job has a dead letter that you may read. */
+  readonly record?: R;
+  /** Absent if the topic has no priorities. */
+  readonly priority?: Priority;
+}
+
+/** The states that `jobs()` can list, except `finished`. */
 export type ListedState = "waiting" | "active" | "retrying" | "dead";
 
-export interface JobsOptions<State extends ListedState = ListedState> extends SignalOptions {
-  /** `waiting` includes delayed and postponed jobs. */
+/** The states that `jobs()` can list. */
+export type ListableState = ListedState | "finished";
+
+export interface JobsOptions<State extends ListableState = ListedState> extends SignalOptions {
+  /** `waiting` includes delayed and postponed jobs. `finished` lists the latest append first. */
   readonly state: State;
   /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
   readonly search?: string | undefined;
@@ -105,7 +121,25 @@ export interface JobCounts {
   readonly dead: number;
 }
 
-/** The record of a listed job. A dead or redriven job has the headers of its dead letter. */
+export interface JobPageOptions<State extends ListableState = ListedState> extends SignalOptions {
+  readonly topic: string;
+  readonly state: State;
+  /** With the state `waiting`: lists only the delayed and postponed jobs, or only the others. */
+  readonly only?: "delayed" | "queued" | undefined;
+  /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
+  readonly search?: string | undefined;
+  /** The `next` of the previous page. */
+  readonly after?: string | undefined;
+  /**
+   * The page size, at most 1,000.
+   * @defaultValue 100
+   */
+  readonly limit?: number | undefined;
+  /** Also lists the dead letters that no longer belong to a job, such as those from before a reset. */
+  readonly allLetters?: boolean | undefined;
+}
+
+/** The record of a job. In a list, a dead or redriven job has the headers of its dead letter. */
 export interface JobRecord extends ValueReader {
   readonly jobId?: string;
   /** Absent while the job is delayed. */
@@ -120,6 +154,8 @@ export interface JobRecord extends ValueReader {
 }
 
 /** An item of `jobs()`. */
-export type Job<State extends ListedState = ListedState, R = JobRecord> = JobInfo<State> & {
+export type Job<State extends ListableState = ListedState, R = JobRecord> = JobInfo<State> & {
   readonly record: R;
+  /** Absent if the topic has no priorities. */
+  readonly priority?: Priority;
 };

@@ -11,46 +11,46 @@ import {
   limits,
   onAbort,
   ProglogError,
-  readable,
 } from "#base";
-import type {
-  ClosableStream,
-  JobPage,
-  JobPosition as Reference,
-  JobReport,
-  ListedJob,
-  TopicPartition,
-} from "#base";
+import type { JobPage, JobPosition as Reference, JobReport, TopicPartition } from "#base";
 import type { AdminPorts } from "../admin/admin.ts";
 import { checkOptions } from "../admin/options.ts";
 import type { SignalOptions } from "../admin/options.ts";
-import { streamOf } from "../reads.ts";
+import { detailsOf, statusOf, withOnly } from "./job-reports.ts";
+import type { Content, JobDetails } from "./job-reports.ts";
 import type {
   CancelJobsOptions,
-  Job,
   JobCounts,
   JobInfo,
   JobRecord,
   JobReference,
   JobsOptions,
-  JobStatus,
-  ListedState,
+  ListableState,
   WaitForJobOptions,
 } from "./job-types.ts";
 import { JobWaits } from "./job-waits.ts";
 import type { Poll } from "./job-waits.ts";
 import { MissingGroups } from "./missing-groups.ts";
-import { describeJob, referenceOf, withFallback } from "./references.ts";
+import { describeJob, needsUpgrade, referenceOf, withFallback } from "./references.ts";
 
-const LISTED_STATES: readonly ListedState[] = ["waiting", "active", "retrying", "dead"];
+const LISTED_STATES: readonly ListableState[] = [
+  "waiting",
+  "active",
+  "retrying",
+  "dead",
+  "finished",
+];
 
-type Content = Pick<ListedJob, "key" | "value" | "headers" | "timestampMs">;
+export interface JobQuery extends JobsOptions<ListableState> {
+  /** With the state `waiting`: lists only the delayed and postponed jobs, or only the others. */
+  readonly only?: "delayed" | "queued" | undefined;
+}
 
 /** Reads the record at an offset, or the next one. It must wait for a server that lags. */
 export type ReadJob = (
   from: TopicPartition,
   offset: number,
-  signal: AbortSignal,
+  signal: AbortSignal | undefined,
 ) => Promise<Content & { readonly offset: number }>;
 
 /** `partition` is the topic handle's partition. It is the default for a position that names no partition. */
@@ -76,17 +76,36 @@ export class JobCalls {
     of: JobTopic,
     group: string,
     given: JobReference,
-    options: SignalOptions,
+    signal: AbortSignal | undefined,
   ): Promise<JobInfo> {
-    checkOptions("jobState()", options, { signal: true });
     checkConsumerName(group);
     const reference = referenceOf(given, of.partition);
     if (reference === undefined) return { state: "unknown" };
     const report = await withFallback([reference], ([job]) => {
       const request = { log: of.topic, group, ...job };
-      return this.#missing.watch(request, this.#ports.call("GetJobState", request, options.signal));
+      return this.#missing.watch(request, this.#ports.call("GetJobState", request, signal));
     });
     return statusOf(report);
+  }
+
+  /** Like `state`, with the job's record. */
+  async details(
+    of: JobTopic,
+    group: string,
+    given: JobReference,
+    signal: AbortSignal | undefined,
+  ): Promise<JobDetails> {
+    checkConsumerName(group);
+    const job = referenceOf(given, of.partition);
+    if (job === undefined) return { state: "unknown" };
+    const request = { log: of.topic, group, ...job };
+    const response = await this.#missing.watch(
+      request,
+      this.#ports.call("GetJob", request, signal),
+    );
+    const { status, record } = response;
+    if (record?.omitted !== true) return detailsOf(status, record ?? undefined);
+    return detailsOf(status, await this.#contentOf(request, status, record.letterOffset, signal));
   }
 
   async change(
@@ -128,24 +147,15 @@ export class JobCalls {
     return { waiting, delayed, active, retrying, dead };
   }
 
-  list<State extends ListedState>(
+  /** Each job has a `record`. The caller checks the names of the options. */
+  async *list(
     log: string,
     group: string,
-    options: JobsOptions<State>,
-  ): ClosableStream<Job<State>> {
-    const jobs = streamOf({ ...options }, (signal) => this.#listed(log, group, options, signal));
-    return jobs as ClosableStream<Job<State>>;
-  }
-
-  async *#listed(
-    log: string,
-    group: string,
-    options: JobsOptions,
+    options: JobQuery,
     signal: AbortSignal,
-  ): AsyncGenerator<JobStatus & { readonly record: JobRecord }, void, undefined> {
-    checkOptions("jobs()", options, { state: true, search: true, signal: true });
+  ): AsyncGenerator<JobDetails & { readonly record: JobRecord }, void, undefined> {
     checkConsumerName(group);
-    const { state, search } = options;
+    const { state, search, only } = options;
     if (!LISTED_STATES.includes(state)) {
       throw invalid(
         `state must be one of ${LISTED_STATES.join(", ")}, not ${describeValue(state)}`,
@@ -156,47 +166,45 @@ export class JobCalls {
     }
     let after: string | undefined;
     while (after !== "") {
-      const request = { log, group, state, search, after };
+      const request = { log, group, state, search, only, after };
       const page: JobPage = await this.#missing.watch(
         request,
-        this.#ports.call("ListJobs", request, signal),
+        this.#ports.call("ListJobs", request, signal).catch((caught: unknown) => {
+          const isTooOld = state === "finished" && hasCode(caught, "INVALID_ARGUMENT");
+          throw isTooOld && /"state" must be one of/.test(caught.message)
+            ? needsUpgrade("listing finished jobs", caught)
+            : caught;
+        }),
       );
-      for (const job of page.jobs) {
+      for (const job of withOnly(page, only).jobs) {
         if (signal.aborted) throw abortError(signal);
-        const { key, value, headers, timestampMs } =
-          job.omitted === true ? await this.#contentOf(log, group, job, signal) : job;
-        const record = {
-          key,
-          value,
-          headers,
-          ...(timestampMs !== 0 && { timestampMs }),
-          ...namesOf(job.status),
-        };
-        yield { ...statusOf(job.status), record: readable(record) };
+        const { status, omitted = false } = job;
+        const whole =
+          omitted && (await this.#contentOf(request, status, status.letterOffset, signal));
+        yield detailsOf(status, whole || job) as JobDetails & { readonly record: JobRecord };
       }
       after = page.next;
     }
   }
 
-  /** Reads a record that was too large for a page. If it has been deleted, the job is listed without its content. */
+  /** Reads a record or dead letter that was too large for a response. Undefined if it has been deleted since. */
   async #contentOf(
-    log: string,
-    group: string,
-    job: ListedJob,
-    signal: AbortSignal,
-  ): Promise<Content> {
-    const { partition, letterOffset, noPosition } = job.status;
-    if (noPosition === true) return job;
-    const offset = letterOffset ?? job.status.offset;
+    { log, group }: { readonly log: string; readonly group: string },
+    status: JobReport,
+    letterOffset: number | undefined,
+    signal: AbortSignal | undefined,
+  ): Promise<Content | undefined> {
+    if (status.noPosition === true) return undefined;
+    const offset = letterOffset ?? status.offset;
     const from =
       letterOffset === undefined
-        ? { topic: log, partition }
+        ? { topic: log, partition: status.partition }
         : { topic: deadTopicOf({ topic: log, name: group }), partition: 0 };
     try {
       const record = await this.#read(from, offset, signal);
-      return record.offset === offset ? record : job;
+      return record.offset === offset ? record : undefined;
     } catch (error) {
-      if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return job;
+      if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return undefined;
       throw error;
     }
   }
@@ -259,41 +267,5 @@ export class JobCalls {
     const waits = this.#waits.get(key) ?? new JobWaits(poll, () => this.#waits.delete(key));
     this.#waits.set(key, waits);
     return waits;
-  }
-}
-
-function namesOf({
-  jobId,
-  partition,
-  offset,
-  noPosition,
-}: JobReport): Pick<JobStatus, "jobId" | "partition" | "offset"> {
-  return {
-    ...(jobId !== undefined && { jobId }),
-    ...(noPosition !== true && { partition, offset }),
-  };
-}
-
-function statusOf(report: JobReport): JobInfo {
-  const { state, attempts, error, nextAttemptAtMs, letterOffset, progress, receipt } = report;
-  const status: JobStatus = {
-    state,
-    ...namesOf(report),
-    ...(report.noPosition === true && receipt !== undefined && { receipt }),
-    ...(attempts !== undefined && { attempts }),
-    ...(error !== undefined && { error }),
-    ...(nextAttemptAtMs !== undefined && { nextAttemptAt: new Date(nextAttemptAtMs) }),
-    ...(letterOffset !== undefined && { letterOffset }),
-    ...(progress !== undefined && { progress: parseProgress(progress) }),
-  };
-  return status as JobInfo;
-}
-
-/** A worker with another client can report text that is not JSON, which must not hide the job's state. */
-function parseProgress(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return text;
   }
 }

@@ -7,9 +7,18 @@
  * program expects. `In` and `Out` select the sides of `ByUse` for the argument and the result. They are separate,
  * because a call whose result a stub returns infers the stub's `Out`, but must still accept any reference.
  *
+ * `In` also hides from stubs that `jobs` and the calls about pending records take more than they did in 0.8.0.
+ *
  * Extend these methods with optional options and fields. An overload breaks forwarding stubs and calls on unions.
  */
-import type { JobInfo, JobPosition, JobReference, JobStatus } from "./job-types.ts";
+import type {
+  JobInfo,
+  JobPosition,
+  JobReference,
+  JobStatus,
+  ListableState,
+  ListedState,
+} from "./job-types.ts";
 
 /**
  * Index this with `Lowercase<Use>`, for a type parameter `Use extends string = "call"`. A call gets the default. A stub
@@ -27,16 +36,25 @@ export type JobArgument<Given, In extends string> = Inferring<
   ByUse<JobReference, JobPosition & Pick<JobReference, "jobId">>[Lowercase<In>]
 >;
 
+/** The `id` of a delayed record or schedule, or a {@link JobReference} such as `{ jobId }`. A stub sees only strings. */
+export type PendingArgument<In extends string> = ByUse<
+  string | JobReference,
+  string
+>[Lowercase<In>];
+
+/** A {@link ListableState}. A stub sees only a {@link ListedState}. */
+export type StateArgument<In extends string> = ByUse<ListableState, ListedState>[Lowercase<In>];
+
 // Without a member that is not generic, a stub could not pass an object literal to a promise's `resolve`.
 /**
  * A {@link JobInfo}. For a position without a receipt, and for the result of a plain `produce()`, it is the wider
  * {@link JobStatus}, unless you declare it as a `JobInfo`. A stub may return any `JobStatus`.
  */
-export type JobLookup<Given, Declared, Out extends string> =
-  | JobInfo
+export type JobLookup<Given, Declared, Out extends string, Extra = unknown> =
+  | (JobInfo & Extra)
   | ByUse<
-      [Declared] extends [JobInfo | null | undefined] ? JobInfo : StatusFor<Given>,
-      JobStatus
+      ([Declared] extends [JobInfo | null | undefined] ? JobInfo : StatusFor<Given>) & Extra,
+      JobStatus & Extra
     >[Lowercase<Out>]
   | Inferring<Declared, never>;
 

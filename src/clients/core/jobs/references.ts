@@ -35,7 +35,7 @@ export function referenceOf(
     decodeReceipt(receipt);
     return { partition, offset, receipt };
   }
-  if (typeof given?.cron === "string") {
+  if (typeof given?.cron === "string" && given.cron !== "") {
     throw invalid("a schedule is not a job: use pending(id) or cancel(id)");
   }
   if (
@@ -92,5 +92,11 @@ export async function withFallback<T>(
 
 export function jobIdUnsupported(cause: ProglogError): ProglogError {
   const message = "jobId requires a proglog version newer than 0.7.0: upgrade all servers first";
+  return new ProglogError(cause.code, message, { cause, notAppended: true });
+}
+
+/** Replaces the error with which release 0.8.0 rejects a request that it does not understand. */
+export function needsUpgrade(feature: string, cause: ProglogError): ProglogError {
+  const message = `${feature} requires a proglog version newer than 0.8.0: upgrade all servers first`;
   return new ProglogError(cause.code, message, { cause, notAppended: true });
 }

@@ -1,25 +1,30 @@
 /** The methods for jobs and delayed records, which all topic classes of both clients inherit. */
-import { closable, withFields } from "#base";
+import { describeValue, invalid, withFields } from "#base";
 import type { ClosableStream } from "#base";
 import type { AdminPorts } from "../admin/admin.ts";
+import { checkOptions } from "../admin/options.ts";
 import type { SignalOptions } from "../admin/options.ts";
 import type { ChangeQueue, JobTarget } from "../change-queue.ts";
 import { PendingCalls } from "../pending.ts";
 import type { PendingRecord, RescheduleOptions } from "../pending.ts";
 import type { PriorityTopics } from "../priorities.ts";
+import { streamOf } from "../reads.ts";
+import type { JobDetails } from "./job-reports.ts";
 import type {
   CancelJobsOptions,
   Job,
   JobCounts,
+  JobContents,
   JobInfo,
   JobRecord,
   JobReference,
   JobsOptions,
-  ListedState,
+  JobStateOptions,
+  ListableState,
   WaitForJobOptions,
 } from "./job-types.ts";
 import type { JobCalls } from "./jobs.ts";
-import type { JobArgument, JobLookup } from "./lookup-types.ts";
+import type { JobArgument, JobLookup, PendingArgument, StateArgument } from "./lookup-types.ts";
 
 /** What the job methods need from their client. All its topics share one instance. */
 export interface JobPorts {
@@ -49,32 +54,44 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
 
   /**
    * Cancels the delayed record or schedule with this id, if any. Afterwards, the record is either already
-   * in the topic or never will be.
+   * in the topic or never will be. For a delayed job, pass `{ jobId }` or another {@link JobReference}.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @example
    * ```ts
    * await client.topic("mails").cancel("remind-ada");
+   * await client.topic("mails").cancel({ jobId: "cart-7" });
    * ```
    */
-  async cancel(id: string, options: SignalOptions = {}): Promise<void> {
-    const { ports } = this.#of;
-    ports.admin.warnings.ofOptions("cancel()", options, { signal: true });
-    const { signal } = options;
-    await ports.priorities.inOrder(this.#of.topic, signal, () =>
-      ports.changes.submit(this.#of, [{ id, cancel: true }], signal),
+  cancel<In extends string = "call">(
+    id: PendingArgument<In>,
+    options?: SignalOptions,
+  ): Promise<void>;
+  cancel(id: string | JobReference, options: SignalOptions = {}): Promise<void> {
+    const { ports, topic } = this.#of;
+    return this.#pending.cancel(id, options, (change) =>
+      ports.priorities.inOrder(topic, options.signal, () =>
+        ports.changes.submit(this.#of, [change], options.signal),
+      ),
     );
   }
 
-  /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */
-  async pending(id: string, options: SignalOptions = {}): Promise<Pending | undefined> {
+  /** Returns the delayed record or schedule with this id or `{ jobId }`, if any. Requires the `consume` permission. */
+  pending<In extends string = "call">(
+    id: PendingArgument<In>,
+    options?: SignalOptions,
+  ): Promise<Pending | undefined>;
+  async pending(
+    id: string | JobReference,
+    options: SignalOptions = {},
+  ): Promise<Pending | undefined> {
     const record = await this.#pending.get(id, options);
     return record && this.#decoded<Pending>(record);
   }
 
   /**
-   * Changes when a delayed record is due. `delayMs: 0` makes it due now. Resolves to true if the record
-   * was still pending.
+   * Changes when the delayed record with this id or `{ jobId }` is due. `delayMs: 0` makes it due now. Resolves to true
+   * if the record was still pending.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @example
@@ -82,26 +99,50 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
    * const wasPending = await client.topic("mails").reschedule("remind-ada", { delayMs: 0 });
    * ```
    */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+  reschedule<In extends string = "call">(
+    id: PendingArgument<In>,
+    options: RescheduleOptions,
+  ): Promise<boolean>;
+  reschedule(id: string | JobReference, options: RescheduleOptions): Promise<boolean> {
     return this.#pending.reschedule(id, options);
   }
 
   /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
-  tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
+  tryCancel<In extends string = "call">(
+    id: PendingArgument<In>,
+    options?: SignalOptions,
+  ): Promise<boolean>;
+  tryCancel(id: string | JobReference, options: SignalOptions = {}): Promise<boolean> {
     return this.#pending.tryCancel(id, options);
   }
 
   /**
    * Returns the state of a job in a worker group. `job` is a {@link JobReference}, such as a result of `produce()` or
    * `{ jobId }`. An argument of that type always gives a {@link JobInfo}. Do not pass the type parameters.
+   *
+   * @example
+   * ```ts
+   * const job = await client.topic("mails").jobState("mailer", { jobId: "cart-7" }, { record: true });
+   * console.log(job.state, job.priority, job.record?.text());
+   * ```
    */
   jobState<Given, Declared, In extends string = "call", Out extends string = In>(
     group: string,
     job: JobArgument<Given, In>,
-    options?: SignalOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
-  jobState(group: string, job: JobReference, options: SignalOptions = {}): Promise<JobInfo> {
-    return this.#jobs.state(this.#of, group, job, options);
+    options?: JobStateOptions,
+  ): Promise<JobLookup<Given, Declared, Out, JobContents<Stored>>>;
+  async jobState(
+    group: string,
+    job: JobReference,
+    options: JobStateOptions = {},
+  ): Promise<JobInfo> {
+    checkOptions("jobState()", options, { record: true, signal: true });
+    const { record = false, signal } = options;
+    if (typeof record !== "boolean") {
+      throw invalid(`record must be true or false, not ${describeValue(record)}`);
+    }
+    if (!record) return this.#jobs.state(this.#of, group, job, signal);
+    return this.#shown(await this.#jobs.details(this.#of, group, job, signal));
   }
 
   /** Like `jobState`, but waits until the job is `finished`, `dead`, `cancelled` or `unknown`. */
@@ -160,22 +201,28 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
    * Lists the group's jobs in one state, from all partitions. It reads in pages, so a job whose state changes meanwhile
    * can be missed or repeated. In a typed topic, an invalid record is returned, not thrown.
    */
-  jobs<State extends ListedState>(
+  jobs<State extends StateArgument<In>, In extends string = "call">(
     group: string,
     options: JobsOptions<State>,
-  ): ClosableStream<Job<State, Stored>> {
-    const jobs = this.#jobs.list(this.#of.topic, group, options);
-    const decoded =
-      this.#decode === undefined ? jobs : closable(this.#allDecoded(jobs), () => void jobs.close());
-    return decoded as ClosableStream<Job<State, Stored>>;
+  ): ClosableStream<Job<State, Stored>>;
+  jobs(group: string, options: JobsOptions<ListableState>): ClosableStream<JobInfo> {
+    return streamOf({ ...options }, (signal) => this.#listed(group, options, signal));
   }
 
-  async *#allDecoded(
-    jobs: AsyncIterable<{ readonly record: JobRecord }>,
-  ): AsyncGenerator<unknown, void, undefined> {
-    for await (const job of jobs) {
-      yield withFields(job, { record: await this.#decoded(job.record) });
+  async *#listed(
+    group: string,
+    options: JobsOptions<ListableState>,
+    signal: AbortSignal,
+  ): AsyncGenerator<JobInfo, void, undefined> {
+    checkOptions("jobs()", options, { state: true, search: true, signal: true });
+    for await (const job of this.#jobs.list(this.#of.topic, group, options, signal)) {
+      yield await this.#shown(job);
     }
+  }
+
+  async #shown(job: JobDetails): Promise<JobInfo> {
+    Reflect.deleteProperty(job, "addedAt");
+    return job.record ? withFields(job, { record: await this.#decoded(job.record) }) : job;
   }
 
   async #decoded<Decoded>(record: Pick<JobRecord, "value">): Promise<Decoded> {

@@ -14,6 +14,7 @@ import type {
   ListPendingRequest,
   PendingPage,
   PendingMessage,
+  PendingName,
   RescheduleRequest,
   ScheduleRequest,
   ScheduleResult,
@@ -38,6 +39,9 @@ import { clearWork } from "./clearing.ts";
 import type { DelayedTopic } from "./delays/delayed-topic.ts";
 import type { Delays } from "./delays/delays.ts";
 import { queryOf } from "./delays/listing.ts";
+import { isDelayedJobId } from "./delays/pending-names.ts";
+import { keyOf } from "./delays/stored.ts";
+import { jobIdOf } from "./job-ids/tickets.ts";
 import { allowLargeRecords, awaitsLargeRecords, hasLargeOutput } from "./large-records.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import { Leadership, notLeader } from "./leadership.ts";
@@ -201,23 +205,36 @@ export class Consumers implements ConsumerControl, WorkControl {
     return (await this.#delays(caller)).schedule(request, caller, arrivedAtMs);
   }
 
-  /** Returns the delayed record or schedule with this id, including its contents, or null if it is not pending. */
-  async pending(topic: string, id: string, caller: WorkCaller): Promise<PendingMessage | null> {
-    const found = await (await this.#delays(caller)).pending(topic, id, caller);
+  /** Returns a delayed record or schedule, including its contents, or null if it is not pending. */
+  async pending(
+    topic: string,
+    id: string | PendingName,
+    caller: WorkCaller,
+  ): Promise<PendingMessage | null> {
+    const found = await (await this.#delays(caller)).pending(topic, nameOf(id), caller);
     if (found === undefined) return null;
     const { key = null, value, headers = [], timestampMs = 0 } = found.record;
     const { partition = null, cron = "", timeZone = "", problem = "", overlap } = found.terms;
     const content = { key, value, headers, timestampMs, partition };
     const schedule = { cron, timeZone, problem, ...(overlap && { overlap }) };
-    return { id, atMs: found.position.atMs, ...content, ...schedule };
+    const jobId = jobIdOf(found);
+    const names = { id: found.terms.id, ...(jobId && { jobId }) };
+    return { ...names, atMs: found.position.atMs, ...content, ...schedule };
+  }
+
+  /** Whether a delayed job has this `jobId`. The result is only a hint, because it may not be committed yet. */
+  async hasDelayedJob(name: string, jobId: string, caller: WorkCaller): Promise<boolean> {
+    const topic = (await this.#delays(caller)).topics.find(name);
+    await topic?.rows?.loaded(caller.signal);
+    return topic !== undefined && isDelayedJobId(topic, keyOf(jobId));
   }
 
   /**
    * Cancels a delayed record. Resolves with false if the record is not pending. If the call fails without
    * `notAppended`, the record may still have been cancelled.
    */
-  async tryCancel(topic: string, id: string, caller: WorkCaller): Promise<boolean> {
-    return (await this.#delays(caller)).tryCancel(topic, id, caller);
+  async tryCancel(topic: string, id: string | PendingName, caller: WorkCaller): Promise<boolean> {
+    return (await this.#delays(caller)).tryCancel(topic, nameOf(id), caller);
   }
 
   /**
@@ -412,4 +429,8 @@ function takenByKafka(group: string): ProglogError {
     `"${group}" is a Kafka group, so proglog consumers cannot use it: choose another name, or delete it with proglog group delete`,
     { details: { group } },
   );
+}
+
+function nameOf(id: string | PendingName): PendingName {
+  return typeof id === "string" ? { id } : id;
 }

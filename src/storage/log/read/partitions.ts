@@ -11,6 +11,7 @@ import { Partition } from "../topics/topic-table.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { PartitionReads } from "./committed-partition.ts";
+import type { FoundBatch } from "./found-batches.ts";
 
 interface KnownTopic extends TopicState {
   /** These objects keep their identity for as long as the topic exists. */
@@ -66,6 +67,8 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
    * gap batch.
    */
   readonly hasHiddenOffsets?: boolean;
+  /** Like `readBatches`, with the entry of each batch. The topic `default` lacks it. */
+  readFound?(offset: number, options: ReadBatchesOptions): Promise<FoundBatch[]>;
   /** Calls back after each commit that changes the partition. Returns a function that unsubscribes. */
   onCommit(listener: () => void): () => void;
 }

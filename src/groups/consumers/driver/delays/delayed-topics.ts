@@ -118,7 +118,7 @@ export class DelayedTopics implements DelayHost {
     wantsReceipts = false,
   ): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
-    const hasIds = changes.some(({ jobId }) => jobId !== undefined);
+    const hasIds = changes.some(({ jobId, cancel }) => jobId !== undefined && cancel !== true);
     const tooEarly = hasIds || wantsReceipts ? this.#rowsRejection() : undefined;
     if (hasIds && tooEarly !== undefined) throw tooEarly;
     const wantsRows = (hasIds || wantsReceipts) && tooEarly === undefined;

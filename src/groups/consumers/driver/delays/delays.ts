@@ -10,6 +10,7 @@
  *     delayed-topic.ts    decides when to scan the internal topic and when to read due records
  *     pending-log.ts      performs those scans and reads
  *     lookups.ts          finds a pending record by its id
+ *     pending-names.ts    finds the pending record of a job
  *     listing.ts          lists pending records in pages
  *     counter.ts          counts them
  *     cancel-all.ts       cancels all of them
@@ -34,6 +35,7 @@ import {
 } from "#base";
 import type {
   Delay,
+  PendingName,
   RescheduleRequest,
   Room,
   ScheduleChange,
@@ -64,7 +66,8 @@ import { checkTimes, planChanges, planMove, planOffset, planRelease, planRepair 
 import type { Plan, PlanContext } from "./plans.ts";
 import { isJob, References } from "../job-ids/references.ts";
 import { decodeMarker, keyOf } from "./stored.ts";
-import { decodeDelayReceipt, pendingIdOf } from "../job-ids/tickets.ts";
+import { targetOf } from "./pending-names.ts";
+import type { PendingTarget } from "./pending-names.ts";
 import type { JobName } from "../job-ids/tickets.ts";
 
 interface Decision {
@@ -204,49 +207,42 @@ export class Delays implements PlanContext {
     });
   }
 
-  /** Looks up a delayed record or schedule by id. The lookup appends nothing, so it works even if the disk is full. */
-  pending(name: string, id: string, caller: WorkCaller): Promise<Found | undefined> {
+  /** Looks up a delayed record or schedule. The lookup appends nothing, so it works even if the disk is full. */
+  pending(name: string, named: PendingName, caller: WorkCaller): Promise<Found | undefined> {
     const { signal } = caller;
     return this.#counted(caller, async () => {
       // Prevent a stale read: if this server was deposed, it finds out during the barrier, and the lookup below fails.
       await this.deps.topics.readBarrier(signal);
-      const records = (await this.#existing(name))?.records;
-      return records?.find(keyOf(id), "whole", signal);
+      const target = await this.#target(name, named, caller);
+      const found = await target?.topic.records.find(target.key, "whole", signal);
+      return found && target?.only && !isJob(found, target.only) ? undefined : found;
     });
   }
 
-  tryCancel(name: string, id: string, caller: WorkCaller): Promise<boolean> {
+  tryCancel(name: string, named: PendingName, caller: WorkCaller): Promise<boolean> {
     return this.#counted(caller, async () => {
-      const topic = await this.#before(caller.subject, () => this.#existing(name));
-      return topic !== undefined && this.#amend(topic, keyOf(id), caller, "cancel");
+      const target = await this.#before(caller.subject, () => this.#target(name, named, caller));
+      if (target === undefined) return false;
+      return this.#amend(target.topic, target.key, caller, "cancel", target.only);
     });
   }
 
   /** Cancels the delayed job with this receipt. Resolves with false if it is not pending. */
   cancelJob(name: string, receipt: string, caller: WorkCaller): Promise<boolean> {
-    return this.#counted(caller, async () => {
-      const job = decodeDelayReceipt(receipt);
-      const topic = await this.#before(caller.subject, async () => {
-        const existing = await this.#existing(name);
-        await existing?.rows?.loaded(caller.signal);
-        return existing;
-      });
-      if (topic === undefined) return false;
-      const key = topic.rows?.named(job)?.holdsId === true ? keyOf(pendingIdOf(job)) : job.key;
-      return this.#amend(topic, key, caller, "cancel", job);
-    });
+    return this.tryCancel(name, { id: "", receipt }, caller);
   }
 
   reschedule(name: string, request: RescheduleRequest, caller: WorkCaller): Promise<boolean> {
-    const { id, delayMs, atMs } = request;
+    const { delayMs, atMs } = request;
     const time = { delayMs, atMs };
     return this.#counted(caller, async () => {
-      const topic = await this.#before(caller.subject, async () => {
+      const target = await this.#before(caller.subject, async () => {
         await checkTimes(this.deps, [time]);
-        return this.#existing(name);
+        return this.#target(name, request, caller);
       });
-      if (topic === undefined) return false;
-      return this.#amend(topic, keyOf(id), caller, (found) => planMove(this, topic, found, time));
+      if (target === undefined) return false;
+      const { topic, key, only } = target;
+      return this.#amend(topic, key, caller, (found) => planMove(this, topic, found, time), only);
     });
   }
 
@@ -392,6 +388,8 @@ export class Delays implements PlanContext {
       await this.topics.checks.run(() => checkTimes(deps, changes), caller);
       await this.topics.allowOverlap(topic);
     }
+    // The rows show whether the id of a cancellation is really a `jobId`.
+    if (changes.some(({ cancel }) => cancel === true)) await topic.rows?.loaded(signal);
     if (changes.some(({ dedupeId }) => dedupeId !== undefined)) {
       await markers.until(() => markers.table.isComplete, signal);
     }
@@ -458,6 +456,15 @@ export class Delays implements PlanContext {
     if (this.topics.find(name) === undefined) await topics.readBarrier();
     if (topics.named(name) === undefined) throw unknownTopic(name, topics.listed.names);
     return this.topics.find(name);
+  }
+
+  async #target(
+    name: string,
+    named: PendingName,
+    caller: WorkCaller,
+  ): Promise<PendingTarget | undefined> {
+    const topic = await this.#existing(name);
+    return topic && targetOf(topic, this.references, named, caller);
   }
 
   /**
@@ -620,7 +627,9 @@ function checkRoom(room: Room, { topic, isUpkeep }: Decision, { attachments }: P
   if (error !== undefined) throw error;
 }
 
-function located({ id, atMs, duplicate, markerOffset, locate }: PlannedResult): PlannedResult {
+function located(result: PlannedResult): PlannedResult {
+  const { id, atMs, duplicate, markerOffset, locate } = result;
+  if (result.isJobId === true) return result;
   if (markerOffset !== undefined) return { id, atMs, duplicate, markerOffset };
   return Object.assign({ id, atMs, duplicate }, locate?.());
 }

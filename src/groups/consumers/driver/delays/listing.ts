@@ -4,6 +4,7 @@ import type { DelayedRecord, DelayedRecords, ListPendingRequest, PendingPage } f
 import { isBefore, NEVER } from "#groups/consumers/core";
 import type { Due, Position, Timetable } from "#groups/consumers/core";
 import * as baseLimits from "../../../../base/limits.ts";
+import { jobIdOf } from "../job-ids/tickets.ts";
 import * as limits from "../limits.ts";
 import { previewOf } from "../preview.ts";
 import type { PendingLog } from "./pending-log.ts";
@@ -125,10 +126,13 @@ export class Listing {
   }
 }
 
-function shown(atMs: number, { terms, record }: Pending): DelayedRecord {
+function shown(atMs: number, pending: Pending): DelayedRecord {
+  const { terms, record } = pending;
   const { id, cron = "", timeZone = "", problem = "", overlap } = terms;
+  const jobId = jobIdOf(pending);
   const key = previewOf(record.key);
   const value = previewOf(record.value);
   const sizeBytes = recordBytes(record);
-  return { id, atMs, key, value, sizeBytes, cron, timeZone, problem, ...(overlap && { overlap }) };
+  const schedule = { cron, timeZone, problem, ...(overlap && { overlap }) };
+  return { id, ...(jobId && { jobId }), atMs, key, value, sizeBytes, ...schedule };
 }

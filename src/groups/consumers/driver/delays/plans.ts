@@ -23,6 +23,7 @@ import {
   Claim,
   loadedRowsOf,
   locatedAt,
+  pendingIdOfJob,
   planFollow,
   planFreedId,
   withJobId,
@@ -30,6 +31,7 @@ import {
 import type { Draft, PlannedResult } from "../job-ids/job-plans.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
+import { isOnlyJobId } from "./pending-names.ts";
 import { encodeMarker, encodePending, keyOf } from "./stored.ts";
 import type { Located, Pending, Terms } from "./stored.ts";
 import { pendingIdOf, randomTicket, receiptWithOrigin } from "../job-ids/tickets.ts";
@@ -87,6 +89,7 @@ export function planChanges(
   };
   const results = changes.map((change): PlannedResult => {
     const { id, jobId, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
+    if (change.cancel === true) return planCancel(topic, change, nowMs, draft, attachments);
     const claim =
       jobId === undefined ? undefined : new Claim(topic, draft, jobId, change.callToken);
     const repeated = claim?.repeated();
@@ -116,6 +119,21 @@ export function planChanges(
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
   const message = `the changes total ${bytes} bytes, but one call may write at most ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
+}
+
+/** Removes a pending record without reading it, so the result does not say whether there was one. */
+function planCancel(
+  topic: DelayedTopic,
+  { id: givenId, jobId = "" }: ScheduleChange,
+  atMs: number,
+  draft: Draft,
+  into: Attachment[],
+): PlannedResult {
+  const id = givenId ?? pendingIdOfJob(topic, jobId, draft);
+  if (id === undefined) return { id: "", atMs, duplicate: false };
+  const key = keyOf(id);
+  into.push(...planFreedId(topic, id, draft), topic.records.tombstone(key));
+  return { id, atMs, duplicate: false, ...(isOnlyJobId(topic, key) && { isJobId: true }) };
 }
 
 function markerOf(

@@ -144,11 +144,9 @@ export async function prepareClaims(
   { subject, signal }: WorkCaller,
 ): Promise<void> {
   const { rows, host, source } = topic;
-  const ids = changes.flatMap(({ jobId }) => jobId ?? []);
-  if (rows === undefined || (ids.length === 0 && !changes.some(({ id }) => nameInPendingId(id)))) {
-    return;
-  }
+  if (rows === undefined || !changes.some(({ id, jobId }) => jobId ?? nameInPendingId(id))) return;
   await rows.loaded(signal);
+  const ids = changes.flatMap(({ jobId, cancel }) => (cancel === true ? [] : (jobId ?? [])));
   if (ids.length === 0) return;
   if (topic.exists && !host.jobRoom.admits(topic, ids.length)) {
     // Duplicates need no room, so they must not wait for a search of all rows.
@@ -191,6 +189,18 @@ export function locatedAt({ source }: DelayedTopic, placement: Placement): Locat
   const { partition, offset, timestampMs, entry } = placement;
   const receipt = encodeReceipt(entry);
   return { receipt, partition, offset, term: entry.term, timestampMs, topicEpoch: source.id };
+}
+
+/** The id of the pending record of the job with this `jobId`, if that job is delayed. */
+export function pendingIdOfJob(
+  topic: DelayedTopic,
+  jobId: string,
+  draft: Draft,
+): string | undefined {
+  if (topic.rows === undefined) return undefined;
+  const key = keyOf(jobId);
+  const row = draft.get(draftKeyOf(topic, key)) ?? loadedRowsOf(topic).get(key);
+  return row?.stage === "delayed" ? pendingIdOf({ key, ticket: row.ticket }) : undefined;
 }
 
 /** If `id` names the pending record of a job with a `jobId`, returns the row that cancels that job. */

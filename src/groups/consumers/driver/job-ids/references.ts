@@ -1,5 +1,5 @@
 /** Finds the job that a `jobId` or the receipt of a delayed append refers to. */
-import { encodeReceipt, JOB_ID_HEADER } from "#base";
+import { encodeReceipt } from "#base";
 import type { RecordInput } from "#base";
 import type { WorkCaller } from "#server/service";
 import type { DelayedTopic } from "../delays/delayed-topic.ts";
@@ -9,7 +9,7 @@ import type { JobRows } from "./job-rows.ts";
 import { queryOf } from "../delays/listing.ts";
 import { decodePending, keyOf } from "../delays/stored.ts";
 import type { Pending } from "../delays/stored.ts";
-import { decodeDelayReceipt, nameOfPending, receiptOf } from "./tickets.ts";
+import { decodeDelayReceipt, jobIdOf, nameOfPending, receiptOf } from "./tickets.ts";
 import type { DelayReceipt, JobName } from "./tickets.ts";
 
 export type Resolved =
@@ -180,9 +180,4 @@ function wasRemoved({ records, rows, host }: DelayedTopic, { origin }: DelayRece
   if (rows === undefined || origin?.topicId !== records.reader.topicId) return false;
   const doubtfulIndex = Math.max(rows.forgotten.index, records.reader.lastErasure ?? 0);
   return origin.entry.index > doubtfulIndex && host.deps.topics.hasEntry(origin.entry);
-}
-
-function jobIdOf({ record }: Pending): string | undefined {
-  const value = record.headers?.findLast(({ key }) => key === JOB_ID_HEADER)?.value;
-  return value ? Buffer.from(value).toString() : undefined;
 }

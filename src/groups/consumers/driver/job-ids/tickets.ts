@@ -3,10 +3,10 @@
  * Together with the hash of that id, it names a job that has no offset yet. Applications store these names in receipts,
  * so their format must not change.
  */
-import { decodeReceipt, describeValue, invalid, randomId } from "#base";
+import { decodeReceipt, describeValue, invalid, JOB_ID_HEADER, randomId } from "#base";
 import type { EntryId, Random } from "#base";
 import { keyOf } from "../delays/stored.ts";
-import type { Terms } from "../delays/stored.ts";
+import type { Pending, Terms } from "../delays/stored.ts";
 
 export interface JobName {
   readonly key: Uint8Array;
@@ -82,4 +82,11 @@ export function nameInPendingId(id = ""): JobName | undefined {
 export function nameOfPending(key: Uint8Array, { id, ticket = 0 }: Terms): JobName {
   const named = nameInPendingId(id);
   return named?.ticket === ticket ? named : { key, ticket };
+}
+
+/** The `jobId` of a pending record. A header that the client has set itself does not count. */
+export function jobIdOf({ terms, record }: Pending): string | undefined {
+  if (nameInPendingId(terms.id) === undefined) return undefined;
+  const value = record.headers?.findLast(({ key }) => key === JOB_ID_HEADER)?.value;
+  return value ? Buffer.from(value).toString() : undefined;
 }

@@ -1,48 +1,33 @@
 /**
- * Lists a group's jobs in one state. A list has *sections*: each partition, then the dead letters, then the delayed
+ * Lists a group's unfinished or dead jobs. A list has *sections*: each partition, then the dead letters, then the delayed
  * jobs. The lanes show which offsets can be in that state, and `JobView` decides about each record there, so a list
  * agrees with the lookups of single jobs. It is not a snapshot: a job that moves to another section between two pages
  * can be listed twice or not at all.
  */
-import { hasPriorities, PRIORITIES, PRIORITY_PARTITIONS, recordBytes, rejected } from "#base";
-import type { GroupRange, JobPage, JobReport, JobState, LeasedRecord } from "#base";
-import type { ListedJob, ListJobsRequest, RecordInput } from "#base";
-import {
-  indexAt,
-  OffsetSet,
-  settledOf,
-  unionOf,
-  wantedBelow,
-  without,
-} from "#groups/consumers/core";
+import { hasPriorities, PRIORITIES, PRIORITY_PARTITIONS, recordBytes } from "#base";
+import type { GroupRange, JobPage } from "#base";
+import { OffsetSet, settledOf, unionOf, wantedBelow, without } from "#groups/consumers/core";
 import type { Group, Lane, Ranges } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { ConsumerKey, PartitionReader } from "#server/service";
-import type { Chunk } from "../chunk.ts";
 import { jobOfLetter, originOfLetter } from "../dead-letter.ts";
 import { chunkBytesMax, chunkBytesMin, headReadBytes } from "../limits.ts";
 import { lettersOf } from "../dead-topics.ts";
 import type { JobHost } from "./job-host.ts";
 import { contentOf, JobView, stateOfHead } from "./job-lookup.ts";
-import type { JobCaller } from "./job-lookup.ts";
+import type { Finding, JobCaller } from "./job-lookup.ts";
 import { jobIdIn, reportOf } from "./job-reference.ts";
 import type { LetterIndexes } from "./letter-index.ts";
 import * as limits from "./limits.ts";
+import { candidatesIn, invalidToken, PageBuilder } from "./page-builder.ts";
+import type { Candidate, JobQuery } from "./page-builder.ts";
 import { readChunk } from "./read-chunk.ts";
 
-export type JobQuery = Omit<ListJobsRequest, "group" | "log">;
+export type { JobQuery };
 
 /** A page token is `<section>.<position>`. These sections are beyond all partitions. */
 const LETTERS = 1_000_000;
 const DELAYED = LETTERS + 1;
-
-interface Candidate {
-  readonly record: LeasedRecord;
-  readonly keyHash: number;
-  readonly isWhole: boolean;
-}
-
-const decoder = new TextDecoder();
 
 /** Builds one page. */
 export class JobList {
@@ -51,10 +36,7 @@ export class JobList {
   readonly #key: ConsumerKey;
   readonly #query: JobQuery;
   readonly #caller: JobCaller;
-  readonly #search: string;
-  readonly #jobs: ListedJob[] = [];
-  #bytes = 0;
-  #readBytes = 0;
+  readonly #page: PageBuilder;
 
   constructor(
     host: JobHost,
@@ -68,39 +50,29 @@ export class JobList {
     this.#key = key;
     this.#query = query;
     this.#caller = caller;
-    this.#search = query.search?.toLowerCase() ?? "";
+    this.#page = new PageBuilder(host, key.topic, query);
   }
 
   async page(): Promise<JobPage> {
-    const { after, state } = this.#query;
+    const { after, state, only } = this.#query;
     const [, section, position = ""] = /^(\d{1,7})\.(.*)$/.exec(after || "0.0") ?? [];
     const first = Number(section);
     if (first !== DELAYED && !(first < DELAYED && /^\d{1,15}$/.test(position))) {
-      throw rejected('"after" must be the "next" value of an earlier page');
+      throw invalidToken();
     }
-    const jobs = this.#jobs;
+    const { jobs } = this.#page;
     for (const { at, log, offsets } of await this.#host.whenCommitted(() =>
       this.#sections(first),
     )) {
       const next = await this.#scan(at, log, offsets, at === first ? Number(position) : 0);
       if (next !== undefined) return { jobs, next: `${at}.${next}` };
     }
-    if (state !== "waiting") return { jobs, next: "" };
+    if (state !== "waiting" || only === "queued") return { jobs, next: "" };
     return { jobs, next: await this.#addDelayed(first === DELAYED ? position : "") };
   }
 
   get #group(): Group | undefined {
     return this.#host.groups.find(this.#key.group, this.#key.topic);
-  }
-
-  /** The number of jobs that may still be added. */
-  get #room(): number {
-    if (this.#bytes >= limits.pageBytesMax) return 0;
-    return (this.#query.limit || limits.pageJobsDefault) - this.#jobs.length;
-  }
-
-  get #isFull(): boolean {
-    return this.#room === 0 || this.#readBytes >= limits.pageReadBytesMax;
   }
 
   /** The sections from `first` on, each with the offsets that may be in the wanted state. */
@@ -123,19 +95,20 @@ export class JobList {
   }
 
   #offsetsIn(section: number, log: PartitionReader): Ranges {
-    const { state } = this.#query;
+    const { state, only } = this.#query;
+    const listsQueued = state === "waiting" && only !== "delayed";
     const group = this.#group;
     const all = [{ from: 0, to: log.stableOffset }];
     const source = section === LETTERS ? group?.dead : group?.partitions[log.partition];
-    if (source === undefined) return state === "waiting" ? all : [];
+    if (source === undefined) return listsQueued ? all : [];
     const isUnread = section === LETTERS && source.redriveTopicId !== log.topicId;
     if (state === "dead" && section === LETTERS) {
       return isUnread ? all : without(all, settledOf(source.group));
     }
     if (state === "dead" || isUnread) return [];
-    const spans = Array.from(source.lanes.values(), (lane) => spanOf(lane, state));
+    const spans = Array.from(source.lanes.values(), (lane) => spanOf(lane, this.#query));
     const end = section === LETTERS ? source.redriveTo : log.stableOffset;
-    return unionOf(...spans, ...(state === "waiting" ? wantedBelow(source, end) : []));
+    return unionOf(...spans, ...(listsQueued ? wantedBelow(source, end) : []));
   }
 
   /** Adds the section's jobs from `start` on. Returns the offset for the next page, or undefined at the section's end. */
@@ -150,13 +123,13 @@ export class JobList {
     let next = start;
     for (const { from, to } of offsets.within(start, log.stableOffset)) {
       while ((next = Math.max(next, from, log.lowestOffset)) < to) {
-        if (this.#isFull) return next;
+        if (this.#page.isFull) return next;
         signal?.throwIfAborted();
         const readBytes = to - next > 1 ? chunkBytesMax : headReadBytes;
         const chunk = await readChunk(cache, log, next, { readBytes, sender: this.#caller });
         if (chunk === undefined) continue;
-        this.#readBytes += chunk.memoryBytes;
-        const candidates = candidatesIn(chunk, offsets, next);
+        this.#page.readBytes += chunk.memoryBytes;
+        const candidates = candidatesIn(chunk, next, (offset) => offsets.has(offset));
         const stop = await this.#host.whenCommitted(() => this.#take(section, log, candidates));
         if (stop !== undefined) return stop;
         next = chunk.to;
@@ -180,7 +153,7 @@ export class JobList {
       if (log.isErased(offset)) continue;
       const tracked = { log, offset, content: contentOf(record, keyHash) };
       const finding = isLetter ? view.lookAtLetter(tracked) : view.lookIfOpen(tracked);
-      if (finding?.state !== this.#query.state) continue;
+      if (finding === undefined || !isWanted(this.#query, finding)) continue;
       const position = isLetter
         ? group && jobOfLetter(group, headers)
         : { partition: log.partition, offset };
@@ -188,9 +161,9 @@ export class JobList {
       const shown = mayRead ? record : { value: null };
       const letter = isLetter && this.#query.allLetters === true && { letter: { offset, keyHash } };
       const status = reportOf({ ...finding, ...letter }, position, jobIdIn(headers));
-      if (!this.#matches(status, shown)) continue;
-      if (this.#room === 0) return offset;
-      this.#add(
+      if (!this.#page.matches(status, shown)) continue;
+      if (this.#page.room === 0) return offset;
+      this.#page.add(
         status,
         shown,
         isWhole && mayRead && !(isLetter && originOfLetter(headers).isOmitted),
@@ -205,10 +178,14 @@ export class JobList {
     const { topic } = this.#key;
     if (topics.find(topic) === undefined) return "";
     let next = after;
-    while (!this.#isFull) {
-      const query = { after: next, limit: this.#room, bytesMax: limits.pageBytesMax - this.#bytes };
+    while (!this.#page.isFull) {
+      const query = {
+        after: next,
+        limit: this.#page.room,
+        bytesMax: limits.pageBytesMax - this.#page.bytes,
+      };
       const page = await references.list(topic, query, this.#caller.signal);
-      this.#readBytes += chunkBytesMin;
+      this.#page.readBytes += chunkBytesMin;
       for (const { atMs, receipt, jobId, partition = 0, record } of page.jobs) {
         const status = reportOf(
           { state: "waiting", nextAttemptAtMs: atMs },
@@ -216,8 +193,10 @@ export class JobList {
           jobId,
           receipt,
         );
-        this.#readBytes += limits.listedJobBytes + recordBytes(record);
-        if (this.#matches(status, record)) this.#add({ ...status, partition }, record, true);
+        this.#page.readBytes += limits.listedJobBytes + recordBytes(record);
+        if (this.#page.matches(status, record)) {
+          this.#page.add({ ...status, partition }, record, true);
+        }
       }
       next = page.next;
       if (next === "") return "";
@@ -226,47 +205,24 @@ export class JobList {
     }
     return `${DELAYED}.${next}`;
   }
-
-  #matches({ jobId = "" }: JobReport, { key, value }: RecordInput): boolean {
-    const has = (text: string): boolean => text.toLowerCase().includes(this.#search);
-    return has(jobId) || [key, value].some((bytes) => has(decoder.decode(bytes ?? undefined)));
-  }
-
-  #add(status: JobReport, record: RecordInput, isWhole: boolean): void {
-    const { key = null, value, headers = [], timestampMs = 0 } = record;
-    const { error = "", progress = "", jobId = "" } = status;
-    const bytes = recordBytes(record) + limits.listedHeaderBytes * headers.length;
-    const fits = bytes <= limits.listedRecordBytesMax;
-    const content = fits ? { key, value, headers } : { key: null, value: null, headers: [] };
-    this.#jobs.push({
-      status,
-      timestampMs,
-      ...content,
-      ...(!(fits && isWhole) && { omitted: true }),
-    });
-    this.#bytes += limits.listedJobBytes + Buffer.byteLength(error + progress + jobId);
-    if (fits) this.#bytes += bytes;
-  }
 }
 
-function* candidatesIn(chunk: Chunk, offsets: OffsetSet, from: number): Generator<Candidate, void> {
-  for (let at = indexAt(chunk, from); at < chunk.offsets.length; at++) {
-    const offset = chunk.offsets[at] as number;
-    const found = offsets.has(offset) ? chunk.recordAt(offset) : undefined;
-    if (found?.kind !== "record" && found?.kind !== "unfit") continue;
-    yield {
-      record: found.record,
-      keyHash: chunk.keys[at] as number,
-      isWhole: found.kind === "record",
-    };
-  }
+function isWanted(
+  { state, only }: JobQuery,
+  found: Pick<Finding, "state" | "nextAttemptAtMs">,
+): boolean {
+  const isDelayed = (found.nextAttemptAtMs ?? 0) > 0;
+  return found.state === state && (only === undefined || isDelayed === (only === "delayed"));
 }
 
 /** A range, possibly empty, that includes all of the lane's records in a state. */
-function spanOf(lane: Lane, state: JobState): GroupRange {
+function spanOf(lane: Lane, query: JobQuery): GroupRange {
   const { from, later, source, known, count } = lane;
-  const hasState = stateOfHead(lane) === state;
-  if (state !== "waiting") return { from, to: hasState ? Math.max(from + 1, lane.leasedTo) : from };
+  const hasState = isWanted(query, { state: stateOfHead(lane), nextAttemptAtMs: lane.notBeforeMs });
+  if (query.only === "delayed") return { from, to: hasState ? from + 1 : from };
+  if (query.state !== "waiting") {
+    return { from, to: hasState ? Math.max(from + 1, lane.leasedTo) : from };
+  }
   const isKnown = source.group.order !== "partition" && known >= count;
   return {
     from: hasState ? from : (later?.peek() ?? from + 1),

@@ -41,6 +41,11 @@ export class JobReference {
     return this.#resolved?.kind === "pending" ? this.#resolved.receipt : undefined;
   }
 
+  /** The job's record, and its dead letter if the latest lookup has found one. */
+  get placed(): Job | undefined {
+    return typeof this.#job === "object" ? this.#job : undefined;
+  }
+
   get hasPosition(): boolean {
     return this.#position !== undefined;
   }

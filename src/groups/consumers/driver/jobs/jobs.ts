@@ -1,6 +1,7 @@
 import { abortError, limitError, onAbort, Shares, rejected, reported, Semaphore } from "#base";
 import type {
   CancellableState,
+  GetJobResponse,
   JobCountsResponse,
   JobPage,
   JobPosition,
@@ -15,6 +16,8 @@ import { JobCancellation } from "./job-cancellation.ts";
 import { JobChanges } from "./job-changes.ts";
 import type { JobChanger } from "./job-changes.ts";
 import { jobCountsOf } from "./job-counts.ts";
+import { FinishedList } from "./finished-list.ts";
+import { detailsOf } from "./job-details.ts";
 import { GroupEndings } from "../job-ids/job-endings.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobList } from "./job-list.ts";
@@ -64,6 +67,20 @@ export class Jobs {
     });
   }
 
+  /** Like `stateOf`, with the job's record and priority. */
+  detailsOf(key: ConsumerKey, position: JobPosition, caller: JobCaller): Promise<GetJobResponse> {
+    return this.#watching(key, 1, caller, async () => {
+      const job = new JobReference(this.#host, key.topic, position, caller);
+      for (let pass = 0; pass < limits.jobLookupPassesMax; pass++) {
+        const [finding] = await this.#find(key, [job], caller);
+        const details = await detailsOf(this.#host, key.topic, job, finding as Finding, caller);
+        if (details !== undefined) return details;
+        await job.resolve();
+      }
+      throw keepsChanging();
+    });
+  }
+
   /** Resolves with whether it has stopped a delayed, waiting or retrying job. */
   cancel(key: ConsumerKey, position: JobPosition, caller: JobChanger): Promise<boolean> {
     return this.#watching(key, 1, caller, () => {
@@ -91,8 +108,9 @@ export class Jobs {
   }
 
   list(key: ConsumerKey, query: JobQuery, caller: JobCaller): Promise<JobPage> {
+    const List = query.state === "finished" ? FinishedList : JobList;
     const page = (): Promise<JobPage> =>
-      new JobList(this.#host, this.#indexes, key, query, caller).page();
+      new List(this.#host, this.#indexes, key, query, caller).page();
     return this.#watching(key, 1, caller, () => this.#pages.run(page, caller));
   }
 

@@ -18,6 +18,14 @@ export const listedRecordBytesMax: number = 1_088 * KiB;
 export const listedJobBytes = 128;
 export const listedHeaderBytes = 16;
 
+/**
+ * Finished jobs are read backwards, in windows of one partition. The first has one record, and each is `finishedWindowGrowth`
+ * times as long as the previous one. A window whose records exceed `finishedWindowBytesMax` is dropped for a shorter one.
+ */
+export const finishedWindowGrowth = 8;
+export const finishedWindowRecordsMax = 512;
+export const finishedWindowBytesMax: number = 512 * KiB;
+
 /** How long a retry waits for a later dead letter that occupies its lane, and how often it checks. */
 export const busyLaneWaitMsMax = 3_000;
 export const busyLaneCheckMs = 100;

@@ -69,14 +69,18 @@ class History {
     const sorted = (all: JobReport[]) =>
       all.sort((a, b) => a.partition - b.partition || a.offset - b.offset);
     if (this.#jobs.some(({ mayBeUnknown }) => mayBeUnknown)) return;
-    for (const state of ["waiting", "active", "retrying", "dead"] as const) {
-      const listed = (await listAll(this.#rig, state, { limit: 3 })).map(({ status }) => status);
+    for (const state of ["waiting", "active", "retrying", "dead", "finished"] as const) {
+      const jobs = await listAll(this.#rig, state, { limit: 3 });
+      const listed = jobs.map(({ status }) => ({ ...status, addedAtMs: 0 }));
       const isDiscarded = ({ letterOffset }: JobReport) =>
         letterOffset !== undefined && !this.#letters[letterOffset];
-      assert.deepEqual(
-        sorted(listed),
-        sorted(reports.filter((each) => each.state === state && !isDiscarded(each))),
+      const isDeleted = ({ partition, offset }: JobReport) =>
+        state === "finished" &&
+        offset < (this.#rig.topics.partition({ topic: KEY.topic, partition })?.lowestOffset ?? 0);
+      const expected = reports.filter(
+        (each) => each.state === state && !isDiscarded(each) && !isDeleted(each),
       );
+      assert.deepEqual(sorted(listed), sorted(expected.map((each) => ({ ...each, addedAtMs: 0 }))));
     }
     const { lagRecords, skippedRecords } = this.#rig.summary;
     const open = reports.filter(({ state }) => ["waiting", "active", "retrying"].includes(state));

@@ -1,0 +1,74 @@
+/** Converts the server's reports about jobs to what programs get. */
+import { isPriority, readable } from "#base";
+import type { JobContent, JobPage, JobReport, ListedJob } from "#base";
+import type { JobContents, JobInfo, JobPageOptions, JobStatus } from "./job-types.ts";
+
+export type Content = Pick<JobContent, "key" | "value" | "headers" | "timestampMs">;
+
+/** All that the server reports about a job. As a reference, it means that very job, even after its id is reused. */
+export type JobDetails = JobInfo &
+  JobContents & {
+    /** Without a job id that the server remembers, this is the timestamp of the record, if it has been appended. */
+    readonly addedAt?: Date;
+  };
+
+/** Whether a waiting job is delayed or postponed. */
+export function isDelayedJob({ state, nextAttemptAt }: JobStatus): boolean {
+  return state === "waiting" && nextAttemptAt !== undefined;
+}
+
+/** Applies the filter `only`, which servers up to 0.8.0 ignore. */
+export function withOnly(page: JobPage, only: JobPageOptions["only"]): JobPage {
+  if (only === undefined) return page;
+  const isWanted = ({ status }: ListedJob): boolean =>
+    (status.nextAttemptAtMs !== undefined) === (only === "delayed");
+  return { ...page, jobs: page.jobs.filter(isWanted) };
+}
+
+export function detailsOf(report: JobReport, content: Content | undefined): JobDetails {
+  const { priority, addedAtMs } = report;
+  const { key = null, value = null, headers = [], timestampMs = 0 } = content ?? {};
+  const record = { key, value, headers, ...(timestampMs !== 0 && { timestampMs }) };
+  return {
+    ...statusOf(report),
+    ...(isPriority(priority) && { priority }),
+    ...(addedAtMs !== undefined && { addedAt: new Date(addedAtMs) }),
+    ...(content && { record: readable({ ...record, ...namesOf(report) }) }),
+  };
+}
+
+function namesOf({
+  jobId,
+  partition,
+  offset,
+  noPosition,
+}: JobReport): Pick<JobStatus, "jobId" | "partition" | "offset"> {
+  return {
+    ...(jobId !== undefined && { jobId }),
+    ...(noPosition !== true && { partition, offset }),
+  };
+}
+
+export function statusOf(report: JobReport): JobInfo {
+  const { state, attempts, error, nextAttemptAtMs, letterOffset, progress, receipt } = report;
+  const status: JobStatus = {
+    state,
+    ...namesOf(report),
+    ...(report.noPosition === true && receipt !== undefined && { receipt }),
+    ...(attempts !== undefined && { attempts }),
+    ...(error !== undefined && { error }),
+    ...(nextAttemptAtMs !== undefined && { nextAttemptAt: new Date(nextAttemptAtMs) }),
+    ...(letterOffset !== undefined && { letterOffset }),
+    ...(progress !== undefined && { progress: parseProgress(progress) }),
+  };
+  return status as JobInfo;
+}
+
+/** A worker with another client can report text that is not JSON, which must not hide the job's state. */
+function parseProgress(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,284 @@
+/**
+ * Lists a group's finished jobs, latest append first. Nothing is stored for this. Each partition is read backwards from
+ * the group's position, in windows that grow, and `JobView` decides about each record. The partitions are merged by
+ * the entries that appended their records, because producers can set any timestamp.
+ *
+ * A page token has each partition's position, and a bound for its latest remaining append. So a page reads only the
+ * partitions that can have the next job. Jobs that finish above these positions in the meantime are not listed.
+ */
+import { withFetches } from "#base";
+import type { GroupRange, JobPage } from "#base";
+import { without } from "#groups/consumers/core";
+import type { Group, Source } from "#groups/consumers/core";
+import { findPartition } from "#server/service";
+import type { ConsumerKey, PartitionReader } from "#server/service";
+import { lettersOf } from "../dead-topics.ts";
+import { chunkBytesMax, chunkBytesMin, jobLookupPassesMax } from "../limits.ts";
+import { decodeToken, encodeToken, isLater, LATEST } from "./finished-token.ts";
+import type { Bookmark, Rank } from "./finished-token.ts";
+import { shownBytes } from "./job-details.ts";
+import type { JobHost } from "./job-host.ts";
+import { contentOf, JobView, keepsChanging } from "./job-lookup.ts";
+import type { Finding, Job, JobCaller, Read } from "./job-lookup.ts";
+import { jobIdIn, reportOf } from "./job-reference.ts";
+import type { LetterIndexes } from "./letter-index.ts";
+import * as limits from "./limits.ts";
+import { candidatesIn, PageBuilder } from "./page-builder.ts";
+import type { Candidate, JobQuery } from "./page-builder.ts";
+import { readChunk } from "./read-chunk.ts";
+
+/** The part of a partition that has not been listed yet. */
+interface Tail {
+  readonly log: PartitionReader;
+  readonly source: Source;
+  /** The offsets that may have finished jobs and have not been read, in ascending order. */
+  readonly unread: GroupRange[];
+  /** No unread record was appended later. */
+  bound: Rank;
+  /** The finished jobs that have been read, in ascending order. */
+  found: Candidate[];
+  /** The batches of the latest window. Empty if the list has only this partition. */
+  appends: (GroupRange & Rank)[];
+  windowRecords: number;
+  recordBytes: number;
+}
+
+/** Builds one page. */
+export class FinishedList {
+  readonly #host: JobHost;
+  readonly #indexes: LetterIndexes;
+  readonly #key: ConsumerKey;
+  readonly #after: string;
+  readonly #caller: JobCaller;
+  readonly #page: PageBuilder;
+
+  constructor(
+    host: JobHost,
+    indexes: LetterIndexes,
+    key: ConsumerKey,
+    query: JobQuery,
+    caller: JobCaller,
+  ) {
+    this.#host = host;
+    this.#indexes = indexes;
+    this.#key = key;
+    this.#after = query.after ?? "";
+    this.#caller = caller;
+    this.#page = new PageBuilder(host, key.topic, query);
+  }
+
+  async page(): Promise<JobPage> {
+    const page = this.#page;
+    const bookmarks = this.#after === "" ? undefined : decodeToken(this.#after);
+    const tails = await this.#host.whenCommitted(() => this.#tails(bookmarks));
+    for (let tail = latestOf(tails); tail && page.room > 0; tail = latestOf(tails)) {
+      const next = tail.found.pop();
+      if (next !== undefined) this.#add(tail.log, next);
+      else if (page.isFull) break;
+      else await this.#readWindow(tail, tails.length > 1);
+    }
+    return { jobs: page.jobs, next: encodeToken(tails.flatMap(bookmarkOf)) };
+  }
+
+  #tails(bookmarks: ReadonlyMap<number, Bookmark> | undefined): Tail[] {
+    const { groups } = this.#host;
+    const { group, topic } = this.#key;
+    // This throws for an unknown topic, even if the group does not exist.
+    findPartition(groups.deps.topics, { topic, partition: 0 });
+    return (groups.find(group, topic)?.partitions ?? []).flatMap((source) => {
+      const { partition } = source;
+      const start = bookmarks ? bookmarks.get(partition) : { end: Infinity, bound: LATEST };
+      if (start === undefined) return [];
+      const log = findPartition(groups.deps.topics, { topic, partition });
+      const unread = mayBeFinished(source, log, start.end);
+      if (unread.length === 0) return [];
+      const window = { found: [], appends: [], windowRecords: 1, recordBytes: 1 };
+      return { log, source, unread, bound: start.bound, ...window };
+    });
+  }
+
+  #add(log: PartitionReader, { record, isWhole }: Candidate): void {
+    const { offset, headers } = record;
+    if (log.isErased(offset)) return;
+    const position = { partition: log.partition, offset };
+    const status = reportOf({ state: "finished" }, position, jobIdIn(headers));
+    if (this.#page.matches(status, record)) this.#page.add(status, record, isWhole);
+  }
+
+  /** Moves the last unread records to `found`, as far as they are finished. It may only prepare that. */
+  async #readWindow(tail: Tail, isMerged: boolean): Promise<void> {
+    const { log, source, unread } = tail;
+    this.#caller.signal?.throwIfAborted();
+    const last = unread.at(-1) as GroupRange;
+    const { to } = last;
+    let from = Math.max(last.from, log.lowestOffset, to - tail.windowRecords);
+    if (from >= to) {
+      unread.length = 0;
+      return;
+    }
+    if (from < source.outcomes.deadBelow && !(await this.#indexLetters(source.group))) return;
+    const candidates = await this.#records(tail, from, to);
+    if (candidates === undefined) {
+      tail.windowRecords = 1;
+      return;
+    }
+    if (isMerged) await this.#readAppends(tail, from, to);
+    const { finished, decidedFrom = from } = await this.#decide(log, candidates);
+    from = decidedFrom;
+    tail.found = finished;
+    tail.bound = rankAt(tail, from);
+    unread.pop();
+    if (from > last.from) unread.push({ from: last.from, to: from });
+    const bytes = candidates.reduce((sum, { record }) => sum + shownBytes(record), 0);
+    tail.recordBytes = limits.listedJobBytes + bytes / (candidates.length || 1);
+    tail.windowRecords = Math.min(
+      tail.windowRecords * limits.finishedWindowGrowth,
+      limits.finishedWindowRecordsMax,
+      Math.ceil(chunkBytesMax / tail.recordBytes),
+    );
+  }
+
+  /** Continues the index of dead letters, which can take several pages. Resolves with whether it is complete. */
+  async #indexLetters(group: Group): Promise<boolean> {
+    const { deps, cache } = this.#host.groups;
+    const letters = lettersOf(deps.topics, group);
+    if (letters === undefined) return true;
+    const index = this.#indexes.of(group, letters);
+    for (const end = letters.highWatermark; index.end < end;) {
+      if (this.#page.isFull) return false;
+      await this.#indexes.extend(index, index.end + 1, cache, this.#caller);
+      this.#page.readBytes += chunkBytesMax;
+    }
+    return true;
+  }
+
+  /** Resolves with undefined if the records are much larger than those of the previous window. */
+  async #records(tail: Tail, from: number, to: number): Promise<Candidate[] | undefined> {
+    const { log } = tail;
+    const { cache } = this.#host.groups;
+    const candidates: Candidate[] = [];
+    let bytes = 0;
+    for (let next = from; (next = Math.max(next, log.lowestOffset)) < to;) {
+      if (bytes >= limits.finishedWindowBytesMax) return undefined;
+      const isCached = cache.peek(log, next) !== undefined;
+      const readBytes = Math.ceil((to - next) * tail.recordBytes);
+      const chunk = await readChunk(cache, log, next, { readBytes, sender: this.#caller });
+      if (chunk === undefined) continue;
+      const added = [...candidatesIn(chunk, next, (offset) => offset < to)];
+      const addedBytes = added.reduce(
+        (sum, { record }) => sum + limits.listedJobBytes + shownBytes(record),
+        limits.listedJobBytes,
+      );
+      candidates.push(...added);
+      bytes += addedBytes;
+      this.#page.readBytes += isCached ? addedBytes : Math.max(addedBytes, chunk.memoryBytes);
+      next = chunk.to;
+    }
+    return candidates;
+  }
+
+  async #readAppends(tail: Tail, from: number, to: number): Promise<void> {
+    const { log } = tail;
+    const caller = this.#caller;
+    // A large batch can span several windows.
+    const known = tail.appends.filter((append) => append.from < to && append.to > from);
+    const end = known[0]?.from ?? to;
+    const appends: Tail["appends"] = [];
+    for (let next = from; (next = Math.max(next, log.lowestOffset)) < end;) {
+      const read = async () => log.appendsFrom?.(next, end, chunkBytesMax);
+      const batches = await withFetches(read, caller, caller.signal).catch((error: unknown) => {
+        if (next >= log.lowestOffset) throw error;
+      });
+      let bytes = 0;
+      for (const { batch, ...append } of batches ?? []) {
+        appends.push(append);
+        bytes += batch.length;
+      }
+      this.#page.readBytes += Math.max(bytes, chunkBytesMin);
+      next = batches?.at(-1)?.to ?? end;
+    }
+    tail.appends = [...appends, ...known];
+  }
+
+  /**
+   * Looks up the state of each record, which can take a read of its dead letter. Once the page has read enough, it stops
+   * at `decidedFrom`. The last record is always decided, so that the list advances.
+   */
+  async #decide(
+    log: PartitionReader,
+    candidates: readonly Candidate[],
+  ): Promise<{ finished: Candidate[]; decidedFrom: number | undefined }> {
+    const { groups } = this.#host;
+    // `isPassed` keeps the content, which has just been read.
+    let jobs = candidates.toReversed().map(({ record, keyHash }): Job => {
+      return { log, offset: record.offset, content: contentOf(record, keyHash), isPassed: true };
+    });
+    let found: (Finding | Read)[] = [];
+    let decidedFrom: number | undefined;
+    for (let pass = 0; pass < jobLookupPassesMax; pass++) {
+      found = await this.#host.whenCommitted(() => {
+        const view = new JobView(groups, this.#indexes, this.#key, this.#caller);
+        return jobs.map((job, at) => (typeof found[at] === "object" ? found[at] : view.look(job)));
+      });
+      if (found.every((each) => typeof each === "object")) {
+        const finished = candidates.filter((_, at) => {
+          return (found[candidates.length - 1 - at] as Finding | undefined)?.state === "finished";
+        });
+        return { finished, decidedFrom };
+      }
+      for (const [at, job] of jobs.entries()) {
+        const read = found[at];
+        if (typeof read !== "function") continue;
+        if (at > 0 && this.#page.isFull) {
+          decidedFrom = job.offset + 1;
+          jobs = jobs.slice(0, at);
+          break;
+        }
+        await this.#counted(read, job.letter ?? job);
+      }
+    }
+    throw keepsChanging();
+  }
+
+  async #counted(read: Read, { log, offset }: Pick<Job, "log" | "offset">): Promise<void> {
+    const { cache } = this.#host.groups;
+    const isCached = cache.peek(log, offset) !== undefined;
+    await read();
+    if (!isCached) this.#page.readBytes += cache.peek(log, offset)?.memoryBytes ?? chunkBytesMin;
+  }
+}
+
+/** The offsets below `end` that the group has reached. A backlog lies beyond them, so it is never read. */
+function mayBeFinished(source: Source, log: PartitionReader, end: number): GroupRange[] {
+  const { group, cursor, lanes, outcomes, cancelled } = source;
+  // The outcome of a redriven job is known from its letter, even if that of its neighbours is not.
+  const mayBeRedriven = outcomes.deadBelow > 0 && group.dead.redriveTo > 0;
+  const from = Math.max(log.lowestOffset, mayBeRedriven ? 0 : outcomes.unknownBelow);
+  const [lane] = group.order === "partition" ? lanes.values() : [];
+  const to = Math.min(end, cursor, lane?.from ?? Infinity, log.stableOffset);
+  return from < to ? [...without([{ from, to }], cancelled?.within(from, to) ?? [])] : [];
+}
+
+function rankAt({ appends, bound }: Tail, offset: number): Rank {
+  return appends.find(({ to }) => to > offset) ?? bound;
+}
+
+/** Where the tail's next job is, or at least no later one. Undefined if the tail is used up. */
+function bookmarkOf(tail: Tail): [Bookmark] | [] {
+  const { log, found, unread, bound } = tail;
+  const { partition } = log;
+  const offset = found.at(-1)?.record.offset;
+  if (offset !== undefined) return [{ partition, end: offset + 1, bound: rankAt(tail, offset) }];
+  const end = unread.at(-1)?.to;
+  return end === undefined ? [] : [{ partition, end, bound }];
+}
+
+function latestOf(tails: readonly Tail[]): Tail | undefined {
+  let latest: { tail: Tail; bound: Rank } | undefined;
+  for (const tail of tails) {
+    const [bookmark] = bookmarkOf(tail);
+    if (bookmark === undefined || (latest && !isLater(bookmark.bound, latest.bound))) continue;
+    latest = { tail, bound: bookmark.bound };
+  }
+  return latest?.tail;
+}

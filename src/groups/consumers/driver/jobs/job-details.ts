@@ -1,0 +1,125 @@
+/** What lists and `GetJob` report beyond a job's state: its record, its priority, and when it was added. */
+import { hasPriorities, priorityOfPartition, recordBytes, withFields } from "#base";
+import type { GetJobResponse, JobContent, JobReport, RecordInput } from "#base";
+import type { PartitionReader } from "#server/service";
+import { originOfLetter } from "../dead-letter.ts";
+import { keyOf } from "../delays/stored.ts";
+import { decodeDelayReceipt } from "../job-ids/tickets.ts";
+import { headReadBytes } from "../limits.ts";
+import type { JobHost } from "./job-host.ts";
+import type { Finding, JobCaller } from "./job-lookup.ts";
+import { jobIdIn } from "./job-reference.ts";
+import type { JobReference } from "./job-reference.ts";
+import * as limits from "./limits.ts";
+import { readChunk } from "./read-chunk.ts";
+
+interface Stored {
+  readonly record: RecordInput;
+  /** False if the record is too large for the cache, which then lacks its value and its headers. */
+  readonly isWhole: boolean;
+  readonly letterOffset?: number;
+}
+
+/** Resolves with undefined if the job was delayed, and no longer is. Its state must then be looked up again. */
+export async function detailsOf(
+  host: JobHost,
+  topic: string,
+  job: JobReference,
+  finding: Finding,
+  caller: JobCaller,
+): Promise<GetJobResponse | undefined> {
+  const receipt = job.pendingReceipt;
+  if (receipt !== undefined) {
+    const found = await host.delays.pending(topic, { id: "", receipt }, caller);
+    if (found === undefined) return undefined;
+    const { terms, record } = found;
+    const status = withFields(job.report(finding), { receipt, partition: terms.partition ?? 0 });
+    return { status: described(host, topic, status, 0), record: shown(record, true) };
+  }
+  const stored = await storedOf(host, job, caller);
+  const report = job.report(finding);
+  if (stored === undefined && (finding.state === "unknown" || !job.hasPosition)) {
+    return { status: report, record: null };
+  }
+  const jobId = report.jobId ?? jobIdIn(stored?.record.headers ?? []);
+  const status = jobId === "" ? report : withFields(report, { jobId });
+  const { record, isWhole = false, letterOffset } = stored ?? {};
+  return {
+    status: described(host, topic, status, record?.timestampMs ?? 0),
+    record: record
+      ? { ...shown(record, isWhole), ...(letterOffset !== undefined && { letterOffset }) }
+      : null,
+  };
+}
+
+/** The record comes before the dead letter, because it has the producer's headers and needs no further permission. */
+async function storedOf(
+  host: JobHost,
+  { placed }: JobReference,
+  caller: JobCaller,
+): Promise<Stored | undefined> {
+  if (placed === undefined) return undefined;
+  const { log, offset, letter } = placed;
+  const original = await read(host, log, offset, caller);
+  if (original !== undefined || letter === undefined || !caller.mayReadLetters()) return original;
+  const copy = await read(host, letter.log, letter.offset, caller);
+  if (copy === undefined || originOfLetter(copy.record.headers ?? []).isOmitted) return undefined;
+  return { ...copy, letterOffset: letter.offset };
+}
+
+async function read(
+  { groups }: JobHost,
+  log: PartitionReader,
+  offset: number,
+  sender: JobCaller,
+): Promise<Stored | undefined> {
+  if (offset >= log.stableOffset) return undefined;
+  const chunk = await readChunk(groups.cache, log, offset, { readBytes: headReadBytes, sender });
+  const found = log.isErased(offset) ? undefined : chunk?.recordAt(offset);
+  if (found?.kind !== "record" && found?.kind !== "unfit") return undefined;
+  return { record: found.record, isWhole: found.kind === "record" };
+}
+
+/** The size of a record in a response. */
+export function shownBytes(record: RecordInput): number {
+  return recordBytes(record) + limits.listedHeaderBytes * (record.headers?.length ?? 0);
+}
+
+/** The fields that a response has for a record. Those of a large record are empty. */
+export function shown(record: RecordInput, isWhole: boolean): JobContent {
+  const { key = null, value, headers = [], timestampMs = 0 } = record;
+  const fits = shownBytes(record) <= limits.listedRecordBytesMax;
+  const content = fits ? { key, value, headers } : { key: null, value: null, headers: [] };
+  return { timestampMs, ...content, ...(!(fits && isWhole) && { omitted: true }) };
+}
+
+/** Adds the priority, and the time at which the job was added. `timestampMs` is that of its appended record, or 0. */
+export function described(
+  host: JobHost,
+  topic: string,
+  status: JobReport,
+  timestampMs: number,
+): JobReport {
+  const hasPartition = status.noPosition !== true || status.receipt !== undefined;
+  const isPrioritized = hasPartition && hasPriorities(host.groups.deps.topics.named(topic));
+  const priority = isPrioritized ? priorityOfPartition(status.partition) : undefined;
+  const addedAtMs = creationTimeOf(host, topic, status) ?? timestampMs;
+  return { ...status, ...(priority && { priority }), ...(addedAtMs > 0 && { addedAtMs }) };
+}
+
+/** The time in the row of the job's id. It is 0 while the rows are being loaded, because a list does not wait for that. */
+function creationTimeOf(
+  { delays }: JobHost,
+  topic: string,
+  { jobId, noPosition, partition, offset, receipt }: JobReport,
+): number | undefined {
+  const rows = delays.topics.find(topic)?.rows;
+  if (jobId === undefined || rows === undefined) return undefined;
+  if (!rows.isLoaded) return 0;
+  if (noPosition === true) {
+    return receipt === undefined ? undefined : rows.named(decodeDelayReceipt(receipt))?.createdMs;
+  }
+  const row = rows.get(keyOf(jobId));
+  const isOwn = row?.stage === "appended" && row.partition === partition && row.offset === offset;
+  return isOwn ? row.createdMs : undefined;
+}

@@ -1,0 +1,85 @@
+/** Collects the jobs of one page, and keeps count of what was read for it. */
+import { rejected } from "#base";
+import type { JobReport, LeasedRecord, ListedJob, ListJobsRequest } from "#base";
+import type { ProglogError, RecordInput } from "#base";
+import { indexAt } from "#groups/consumers/core";
+import type { Chunk } from "../chunk.ts";
+import { described, shown, shownBytes } from "./job-details.ts";
+import type { JobHost } from "./job-host.ts";
+import * as limits from "./limits.ts";
+
+export type JobQuery = Omit<ListJobsRequest, "group" | "log">;
+
+export interface Candidate {
+  readonly record: LeasedRecord;
+  readonly keyHash: number;
+  readonly isWhole: boolean;
+}
+
+const decoder = new TextDecoder();
+
+export class PageBuilder {
+  readonly jobs: ListedJob[] = [];
+  /** The size of `jobs` in the response. */
+  bytes = 0;
+  readBytes = 0;
+  readonly #host: JobHost;
+  readonly #topic: string;
+  readonly #limit: number;
+  readonly #search: string;
+
+  constructor(host: JobHost, topic: string, { limit, search = "" }: JobQuery) {
+    this.#host = host;
+    this.#topic = topic;
+    this.#limit = limit || limits.pageJobsDefault;
+    this.#search = search.toLowerCase();
+  }
+
+  /** The number of jobs that may still be added. */
+  get room(): number {
+    return this.bytes >= limits.pageBytesMax ? 0 : this.#limit - this.jobs.length;
+  }
+
+  /** Whether the page must end before another read. */
+  get isFull(): boolean {
+    return this.room === 0 || this.readBytes >= limits.pageReadBytesMax;
+  }
+
+  matches({ jobId = "" }: JobReport, { key, value }: RecordInput): boolean {
+    if (this.#search === "") return true;
+    const has = (text: string): boolean => text.toLowerCase().includes(this.#search);
+    return has(jobId) || [key, value].some((bytes) => has(decoder.decode(bytes ?? undefined)));
+  }
+
+  add(report: JobReport, record: RecordInput, isWhole: boolean): void {
+    const { error = "", progress = "", jobId = "", noPosition } = report;
+    const timestampMs = noPosition === true ? 0 : (record.timestampMs ?? 0);
+    const status = described(this.#host, this.#topic, report, timestampMs);
+    const content = shown(record, isWhole);
+    this.jobs.push({ status, ...content });
+    this.bytes += limits.listedJobBytes + Buffer.byteLength(error + progress + jobId);
+    this.bytes += shownBytes(content);
+  }
+}
+
+/** The chunk's records from the offset `from` on, whose offsets are wanted. */
+export function* candidatesIn(
+  chunk: Chunk,
+  from: number,
+  isWanted: (offset: number) => boolean,
+): Generator<Candidate, void> {
+  for (let at = indexAt(chunk, from); at < chunk.offsets.length; at++) {
+    const offset = chunk.offsets[at] as number;
+    const found = isWanted(offset) ? chunk.recordAt(offset) : undefined;
+    if (found?.kind !== "record" && found?.kind !== "unfit") continue;
+    yield {
+      record: found.record,
+      keyHash: chunk.keys[at] as number,
+      isWhole: found.kind === "record",
+    };
+  }
+}
+
+export function invalidToken(): ProglogError {
+  return rejected('"after" must be the "next" value of an earlier page');
+}
