@@ -56,7 +56,7 @@ function partsOf(field: ShapeField, at: number): Record<"variable" | "read" | "p
   if (type === "oneof") throw new Error(`${key} is a oneof: remove its message from COMPILED`);
   const variable = `v${at}`;
   const hasRules =
-    (field.isList ?? field.isConverted ?? field.fallback) !== undefined ||
+    (field.isList ?? field.isConverted ?? field.fallback ?? field.isDelay) !== undefined ||
     (absent !== undefined && (!isOptional || field.isRequired === true));
   const [call, zero] = (hasRules ? undefined : PLAIN[type]?.(member.name)) ?? [];
   if (call !== undefined) {

@@ -220,7 +220,7 @@ const WORK_EXCEPTIONS: Exceptions = {
   "WorkSettings.order": { absent: "omitted", convertedTo: "ConsumerOrder" },
   "WorkSettings.rate_per_second": { min: "ratePerSecondMin", max: "ratePerSecondMax" },
 
-  "WorkResult.delay_ms": { max: "laneDelayMsMax" },
+  "WorkResult.delay_ms": { isDelay: true, max: "laneDelayMsMax" },
   "WorkResult.error": { absent: "omitted" },
   "WorkResult.lease": { isRequired: true },
   "WorkResult.offset": { isRequired: true },
@@ -238,6 +238,8 @@ const WORK_EXCEPTIONS: Exceptions = {
 };
 
 const SCHEDULE_EXCEPTIONS: Exceptions = {
+  "RescheduleRequest.delay_ms": { isDelay: true },
+
   "ScheduleRequest.changes": { isRequired: true },
   "ScheduleRequest.create": { isNotInJson: true, mayBeLeftOut: true },
   "ScheduleRequest.log": { ...TOPIC, isNotInJson: true },
@@ -248,7 +250,7 @@ const SCHEDULE_EXCEPTIONS: Exceptions = {
   "ScheduleChange.cron": { absent: "omitted" },
   "ScheduleChange.dedupe_id": { absent: "omitted" },
   "ScheduleChange.dedupe_ms": { max: "dedupeMsMax" },
-  "ScheduleChange.delay_ms": { max: "recordDelayMsMax" },
+  "ScheduleChange.delay_ms": { isDelay: true, max: "recordDelayMsMax" },
   "ScheduleChange.id": { absent: "omitted" },
   "ScheduleChange.job_id": { absent: "omitted" },
   "ScheduleChange.overlap": { absent: "omitted" },

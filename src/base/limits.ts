@@ -296,6 +296,8 @@ export const jobWaitsPerLingerMs = 100;
 /** The size of a job's progress as JSON, and how long a worker collects changed values before it sends them. */
 export const jobProgressBytesMax = 1_024;
 export const jobProgressMs = 200;
+/** How long a handler that awaits `progress()` waits for a response. */
+export const jobProgressWaitMs = 2_000;
 /** The duration of a lease. */
 export const leaseMsDefault = 30_000;
 export const leaseMsMin = 1_000;

@@ -4,7 +4,7 @@ import { DEFAULT_TOPIC, invalid, printable, ProglogError, recordBytes } from "#b
 import type { JobAnswer, RecordInput, ScheduleOptions, Topic, WholeTopic } from "#clients/node";
 import { moment } from "./client-options.ts";
 import * as baseLimits from "../base/limits.ts";
-import { withUnit } from "./operator.ts";
+import { delay, withUnit } from "./operator.ts";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
@@ -23,7 +23,7 @@ export function addDelayOptions(command: Command): void {
     return option;
   };
   const later = "append the records after this delay, like 90s or 7d";
-  add("--delay <duration>", later, ["at", "cron"]).argParser(withUnit);
+  add("--delay <duration>", later, ["at", "cron"]).argParser(delay);
   add("--at <time>", "append the records at this time (UTC unless a zone is specified)", [
     "cron",
   ]).argParser(moment);

@@ -101,7 +101,13 @@ export function retentionMsOption(): Option {
     .hideHelp();
 }
 
-/** Parses a delay or a time window into milliseconds. */
+/** Parses a delay into milliseconds. A negative one means now. */
+export function delay(text: string): number {
+  const ms = withUnit(text.replace(/^-/, ""));
+  return text.startsWith("-") ? 0 : ms;
+}
+
+/** Parses a duration into milliseconds. */
 export function withUnit(text: string): number {
   return parseDuration(text, DURATION);
 }

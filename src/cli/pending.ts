@@ -19,7 +19,7 @@ import type {
 import { type ClientOptions, connectTo, moment, wholeNumber } from "./client-options.ts";
 import * as baseLimits from "../base/limits.ts";
 import * as limits from "./limits.ts";
-import { type AddCommand, withUnit } from "./operator.ts";
+import { type AddCommand, delay } from "./operator.ts";
 import { notice } from "./output/notice.ts";
 import { table } from "./output/table.ts";
 import { counted } from "./output/words.ts";
@@ -58,9 +58,7 @@ export function addPendingCommands(addNamed: AddCommand<PendingOptions>): void {
   )
     .argument("<id>", ID)
     .addOption(
-      new Option("--delay <duration>", "from now, like 90s or 7d")
-        .argParser(withUnit)
-        .conflicts("at"),
+      new Option("--delay <duration>", "from now, like 90s or 7d").argParser(delay).conflicts("at"),
     )
     .option("--at <time>", "the new time (UTC unless a zone is specified)", moment);
   addNamed(

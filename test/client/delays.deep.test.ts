@@ -168,7 +168,7 @@ for (const [kind, client] of [
   test(`${kind}: bad options are refused by name, and other calls of the same turn succeed`, async () => {
     const topic = client.topic(`${kind}-bad`, { create: true });
     const cases = [
-      [{ delayMs: -1 }, /delayMs must/],
+      [{ delayMs: NaN }, /delayMs must/],
       [{ delayMs: "5" }, /delayMs must/],
       [{ at: new Date(NaN) }, /"at" option must/],
       [{ at: Date.now() + 400 * DAY_MS }, /\("at"\) is .* 366 days/],

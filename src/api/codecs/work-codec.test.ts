@@ -46,7 +46,7 @@ const request: fc.Arbitrary<WorkRequest> = shape({
       lease: text,
       offset: number,
       outcome: fc.constantFrom(...OUTCOMES),
-      delayMs: maybe(u32),
+      delayMs: maybe(fc.nat(2 ** 31)),
       error: maybe(name),
       outputs: maybe(
         few(

@@ -35,6 +35,7 @@ const BLANK: Readonly<Record<keyof Field, undefined>> = {
   absent: undefined,
   isConverted: undefined,
   isMeasured: undefined,
+  isDelay: undefined,
   min: undefined,
   max: undefined,
   notBelow: undefined,

@@ -51,6 +51,8 @@ export interface Field {
   readonly isConverted?: boolean;
   /** A measured time in a response. It can be fractional, and is rounded down for protobuf. */
   readonly isMeasured?: boolean;
+  /** A delay in a request. Although its type is unsigned, a negative number is accepted, and means 0. */
+  readonly isDelay?: boolean;
   /**
    * The allowed range of a numeric field. The minimum defaults to 0. `notBelow` names another field of the same
    * message, whose value then serves as the minimum.

@@ -648,7 +648,7 @@ export interface GetPendingResponse {
 export interface RescheduleRequest {
   /** The id of the pending record or schedule. Leave it empty if you set `job_id` or `receipt`. */
   readonly id: string;
-  /** The new delay, measured from now. With 0, the record is appended before the response is sent. */
+  /** The new delay, measured from now. With 0 or less, the record is appended before the response is sent. */
   readonly delayMs?: number | undefined;
   /** The new due time, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
@@ -1500,7 +1500,7 @@ export interface ScheduleChange {
   readonly cancel?: boolean | undefined;
   /** Replaces the pending record with this id. Default: a new id. */
   readonly id?: string | undefined;
-  /** How long from now until the record is due. */
+  /** How long from now until the record is due. A negative number means 0. */
   readonly delayMs?: number | undefined;
   /** When the record is due, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
@@ -1529,7 +1529,7 @@ export interface WorkResult {
   readonly offset: number;
   /** What happened to the record at `offset`. All earlier records of the lease count as done. `done`: The record is finished. The lease ends if this is its last record. `fail`: The record failed, which counts as an attempt. The lease ends, and the record waits for `delay_ms` or the backoff. `reject`: The record becomes a dead letter. The lease ends. `release`: The record is released without counting an attempt. The lease ends, and the record waits for `delay_ms`, if there is one. `extend`: The handler is still running. The lease is renewed. */
   readonly outcome: WorkOutcome;
-  /** The delay before redelivery, for `fail` and `release`. At most 7 days. */
+  /** The delay before redelivery, for `fail` and `release`. At most 7 days. A negative number means 0. */
   readonly delayMs?: number | undefined;
   /** Why the record failed or is rejected. */
   readonly error?: string | undefined;

@@ -1,7 +1,7 @@
 /**
  * Rejects a delay that is passed to a call or in a field that does not support delays. Other unknown options and fields
  * only cause a warning. But ignoring a delay would irreversibly run a job now that was meant for, say, next month. A
- * delay of 0 is accepted, because ignoring it makes no difference.
+ * delay of 0 or less is accepted, because ignoring it makes no difference.
  */
 import { isDate } from "../is-date.ts";
 import { rejected } from "../errors.ts";
@@ -22,9 +22,14 @@ const ADVICE = "to delay a record, use produce(record, { delayMs }), or its at o
  * request a delay, because the record would otherwise be appended immediately.
  */
 export function rejectDelayOption(call: string, name: string, value: unknown): void {
-  if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
+  if (isNoDelay(name, value)) return;
+  if (!(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
   const advice = optionHint(call, name) ?? ADVICE;
   throw rejected(`${call} would ignore the option "${name}" and append immediately: ${advice}`);
+}
+
+function isNoDelay(name: string, value: unknown): boolean {
+  return !value || (typeof value === "number" && value < 0 && /^delay/i.test(name));
 }
 
 /** Detects typos such as `dealyMs` or `deley`. */
@@ -37,7 +42,7 @@ function isMistyped(name: string): boolean {
  * future. A time in the past is assumed to be the application's own event timestamp.
  */
 export function isDelayField(name: string, value: unknown): boolean {
-  if (name !== "at") return Boolean(value) && FIELD.test(name);
+  if (name !== "at") return !isNoDelay(name, value) && FIELD.test(name);
   return (typeof value === "number" || isDate(value)) && Number(value) > Date.now();
 }
 

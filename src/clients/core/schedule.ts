@@ -156,7 +156,10 @@ export function withoutRepeatedDelay(
   return record;
 }
 
-/** Converts the options to a `Delay`, rounding up to whole milliseconds. Validate the result with `checkChange`. */
+/**
+ * Converts the options to a `Delay`, rounding up to whole milliseconds, and a negative delay to 0. Validate the result
+ * with `checkChange`.
+ */
 export function delayOf(options: AnyScheduleOptions): Delay {
   const { id, at, cron } = options;
   const isNow = id !== undefined && at === undefined && cron === undefined;
@@ -167,7 +170,7 @@ export function delayOf(options: AnyScheduleOptions): Delay {
   }
   return {
     id,
-    delayMs: typeof delayMs === "number" ? Math.ceil(delayMs) : delayMs,
+    delayMs: typeof delayMs === "number" ? Math.max(0, Math.ceil(delayMs)) : delayMs,
     atMs: at === undefined ? undefined : Math.ceil(Number(at)),
     ...(options.jobId !== undefined && { jobId: jobIdOf(options.jobId) }),
   };

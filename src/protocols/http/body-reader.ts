@@ -110,6 +110,7 @@ export class BodyReader {
     }
     if (type === "string") return textOf(value, json, path) || (field.fallback ?? "");
     if (type === "uint32" || type === "uint64") {
+      if (field.isDelay === true && typeof value === "number" && value < 0) return 0;
       // If the field has a minimum, leave its range check to the validation that is shared with gRPC. `asWholeNumber`
       // would report the wrong range, because its error message always says "from 0".
       const max = field.min === undefined ? field.max : undefined;

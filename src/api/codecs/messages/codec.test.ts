@@ -43,6 +43,8 @@ function valueOf(field: DescField, depth: number): fc.Arbitrary<unknown> {
   if (field.fieldKind === "map") return fc.dictionary(text, text, { maxKeys: 2 });
   if (field.message !== undefined) return messageOf(field.message, depth + 1);
   if (field.enum !== undefined) return fc.integer({ min: 1, max: field.enum.values.length - 1 });
+  // Higher values are negative delays, which come back as 0.
+  if (field.name === "delay_ms" && field.scalar === ScalarType.UINT32) return fc.nat(2 ** 31);
   return SCALARS[field.scalar] as fc.Arbitrary<unknown>;
 }
 

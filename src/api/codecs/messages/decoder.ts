@@ -115,9 +115,11 @@ export class MessageDecoder {
       case "string":
         return this.#isLenient ? reader.text() : reader.validText();
       case "uint32":
+        return field.isDelay === true ? delayIn(reader.uint32(), field.max) : reader.uint32();
       case "enum":
         return reader.uint32();
       case "uint64":
+        if (field.isDelay === true) return Math.max(0, reader.safeInt64(field.json));
         return this.#isLenient ? reader.safeUint64(field.json) : reader.uint64();
       case "message":
       case "oneof":
@@ -156,6 +158,14 @@ export class MessageDecoder {
     map[key] = value;
     return map;
   }
+}
+
+/**
+ * A library that lets a program set a negative delay sends its two's complement. With 32 bits, that can also be a
+ * delay of several weeks, which must be rejected, so only the values down to `-max` count as negative.
+ */
+function delayIn(unsigned: number, max = 0): number {
+  return unsigned >= 2 ** 32 - max ? 0 : unsigned;
 }
 
 function objectOf(plan: MessagePlan, raws: readonly unknown[]): object {

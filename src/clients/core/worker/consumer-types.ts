@@ -149,7 +149,7 @@ export interface JobIdOptions {
 }
 
 export interface DelayOptions {
-  /** The delay before the record is appended. The maximum is 366 days. */
+  /** The delay before the record is appended. The maximum is 366 days, and a negative delay means now. */
   readonly delayMs?: number | undefined;
   /** The record is appended at this time, by the leader's clock. A number is in milliseconds since 1970. */
   readonly at?: Date | number | undefined;
@@ -199,14 +199,15 @@ export interface Delivery extends LeasedRecord, ValueReader {
   readonly signal: AbortSignal;
   /**
    * Reports a value, which `jobState` returns as `progress` within a second, while the job is active. It is not
-   * stored. A call after the handler has returned has no effect.
+   * stored. A call after the handler has returned has no effect. Before you block the event loop, `await` the call:
+   * despite its declared type, it returns a promise, which resolves once the value is sent, and never rejects.
    *
    * @throws `INVALID_ARGUMENT` unless the value is at most 1 KiB as JSON.
    */
   progress(value: unknown): void;
   /**
    * Redelivers the record after this delay, without counting an attempt. Later records with the same key
-   * wait.
+   * wait. A negative delay means now.
    */
   postpone(delayMs: number): void;
   /**

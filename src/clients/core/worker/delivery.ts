@@ -77,7 +77,7 @@ export class Handling {
   isReportedAsSlow = false;
   readonly lease: Lease;
   /** Receives the JSON text of each `progress()` call. */
-  onProgress: ((handling: Handling, text: string) => void) | undefined;
+  onProgress: ((handling: Handling, text: string) => Promise<void>) | undefined;
   /** Created lazily, because an `AbortController` costs more than all other work for a record. */
   #controller: AbortController | undefined;
   #abortReason: ProglogError | undefined;
@@ -203,20 +203,20 @@ class DeliveredRecord implements Delivery {
     return this.headerText(JOB_ID_HEADER);
   }
 
-  progress(value: unknown): void {
+  progress(value: unknown): unknown {
     const handling = this.#handling;
     // Unlike the other methods, this one loses nothing if it is late, and throwing in a timer would end the process.
-    if (handling.hasReturned || handling.isDecided) return;
-    handling.onProgress?.(handling, progressText(value));
+    if (handling.hasReturned || handling.isDecided) return undefined;
+    return handling.onProgress?.(handling, progressText(value));
   }
 
   postpone(delayMs: number): void {
     const handling = this.#running("postpone");
-    if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= limits.laneDelayMsMax)) {
-      const expected = `a number of milliseconds from 0 to ${limits.laneDelayMsMax}`;
+    if (typeof delayMs !== "number" || !(delayMs <= limits.laneDelayMsMax)) {
+      const expected = `a number of milliseconds up to ${limits.laneDelayMsMax}`;
       throw mustBe("the delay passed to postpone()", expected, delayMs);
     }
-    handling.verdict = { outcome: "release", delayMs: Math.ceil(delayMs) };
+    handling.verdict = { outcome: "release", delayMs: Math.max(0, Math.ceil(delayMs)) };
   }
 
   reject(reason: string | Error = "the handler rejected the record"): void {

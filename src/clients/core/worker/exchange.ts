@@ -122,6 +122,11 @@ export class WorkExchange {
     return this.#report !== undefined || this.#queue.length > 0;
   }
 
+  /** Whether a call has failed since the last response. */
+  get isFailing(): boolean {
+    return this.#failingSinceMs !== undefined;
+  }
+
   get isIdle(): boolean {
     return !this.hasResults && this.#poll === undefined;
   }

@@ -756,6 +756,24 @@ test("each new progress is sent once and soon, but not after its record has ende
   assert.deepEqual(await sent(), ["3"]);
 });
 
+test("an awaited progress is sent now, even behind an earlier one, and waits for a limited time", async () => {
+  const script = new Script();
+  const { handler, records } = gated();
+  void script.consumer.run(handler, { concurrency: 1 });
+  await (await script.call()).answer([lease("a", 0)]);
+  const sent: number[] = [];
+  const report = (value: number): void =>
+    void Promise.resolve<unknown>(records[0]?.progress(value)).then(() => sent.push(value));
+  report(1);
+  const first = await script.call();
+  report(2);
+  await first.answer();
+  const second = await script.call();
+  assert.deepEqual([second.request.results[0]?.progress, sent], ["2", []]);
+  await script.pass(limits.jobProgressWaitMs);
+  assert.deepEqual(sent.toSorted(), [1, 2]);
+});
+
 test("a worker that has ended leaves no timer for its progress", async (t) => {
   const script = new Script();
   const { handler, records, ends } = gated();

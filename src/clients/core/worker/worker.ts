@@ -18,6 +18,7 @@ import { finishEncodings, Handling } from "./delivery.ts";
 import { describeError, describeOrigin } from "./error-text.ts";
 import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
+import { JobProgress } from "./job-progress.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
 
@@ -65,6 +66,7 @@ export class Worker {
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
   readonly #exchange: WorkExchange;
+  readonly #jobProgress: JobProgress;
   /**
    * The keepers that extend leases while the event loop is blocked. Each repeats a single `Work` request, so several
    * are needed if concurrent batches hold more leases than fit into one request.
@@ -87,11 +89,6 @@ export class Worker {
   #isYielding = false;
   #cancelExtension: (() => void) | undefined;
   #cancelProgress: (() => void) | undefined;
-  #cancelJobProgress: (() => void) | undefined;
-  readonly #onJobProgress = (handling: Handling, text: string): void => {
-    this.#held.get(handling.lease.lease)?.setProgress(handling, text);
-    this.#scheduleJobProgress();
-  };
   #cancelTimeout: (() => void) | undefined;
   #timeoutAtMs = Infinity;
   /** Set when `close` has aborted the handlers. */
@@ -143,6 +140,9 @@ export class Worker {
       pollEnded: () => this.#advance(),
       failed: (error) => this.#fail(error),
     });
+    this.#jobProgress = new JobProgress(ports.clock, this.#exchange, this.#held, (held) =>
+      this.#extend(held),
+    );
     this.#exchange.schedule();
   }
 
@@ -312,7 +312,7 @@ export class Worker {
       this.#extend(held);
     } else {
       held.handling = new Handling(this.#ports, held.lease, held.next, nowMs);
-      held.handling.onProgress = this.#onJobProgress;
+      held.handling.onProgress = this.#jobProgress.report;
       const { timeoutMs } = this.#options;
       if (timeoutMs !== undefined) this.#limitTime(held, held.handling, timeoutMs);
       void this.#handle(held, held.handling);
@@ -344,7 +344,7 @@ export class Worker {
     }
     const call = batch.canStart ? batch.begin(this.#ports, nowMs) : undefined;
     if (call === undefined) return;
-    for (const each of call) each.onProgress = this.#onJobProgress;
+    for (const each of call) each.onProgress = this.#jobProgress.report;
     const { timeoutMs } = this.#options;
     if (timeoutMs !== undefined) {
       call[0].cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
@@ -465,6 +465,7 @@ export class Worker {
         held.reported = held.next;
         const { lease } = held.lease;
         this.#exchange.add({ lease, offset, outcome: "done", outputs }, outputsBytes);
+        this.#problems.checkOutputs(this.#options.topic, record, outputs);
       }
     }
   }
@@ -583,19 +584,6 @@ export class Worker {
     held.isExtending = true;
     this.#reportDone(held);
     for (const result of held.takeExtensions()) this.#exchange.add(result);
-  }
-
-  /** Sends changed values of `record.progress()` soon, because regular extensions are seconds apart. */
-  #scheduleJobProgress(): void {
-    if (this.#state === "ended") return;
-    this.#cancelJobProgress ??= this.#ports.clock.after(limits.jobProgressMs, () => {
-      this.#cancelJobProgress = undefined;
-      for (const held of this.#held.values()) {
-        if (held.isLost || !held.hasNewProgress) continue;
-        if (held.isExtending) this.#scheduleJobProgress();
-        else this.#extend(held);
-      }
-    });
   }
 
   /**
@@ -729,7 +717,7 @@ export class Worker {
     this.#exchange.stop();
     this.#cancelExtension?.();
     this.#cancelProgress?.();
-    this.#cancelJobProgress?.();
+    this.#jobProgress.stop();
     this.#cancelTimeout?.();
     this.#resolveEnded(this.#failure);
   }

@@ -128,7 +128,8 @@ class DeliveredValue<T> implements TypedDelivery<T> {
   }
 
   progress(value: unknown): void {
-    this.#record.progress(value);
+    // oxlint-disable-next-line typescript/no-confusing-void-expression -- it returns a promise, despite its declared type
+    return this.#record.progress(value);
   }
 
   keyText(): string {

@@ -110,6 +110,7 @@ export function valueOf(field: Field, usage: Usage): Json {
       return { type: "integer" };
     case "uint32":
     case "uint64":
+      if (field.isDelay === true) return { type: "integer", ...(range && { maximum: max }) };
       return usage === "body" && range === undefined ? ref("WholeNumber") : { ...WHOLE, ...range };
     case "enum":
       return { enum: words };

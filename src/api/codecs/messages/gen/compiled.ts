@@ -22,13 +22,13 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
     };
   },
   WorkResult(reader, decoder, fields) {
-    let v0 = "", v1 = 0, v2: unknown, v3, v4: unknown, v5: unknown, v6: unknown, v7;
+    let v0 = "", v1 = 0, v2: unknown, v3: unknown, v4: unknown, v5: unknown, v6: unknown, v7;
     while (reader.next()) {
       switch (reader.field) {
         case 1: v0 = reader.text(); break;
         case 2: v1 = reader.safeUint64("offset"); break;
         case 3: v2 = decoder.readField(fields[2]!, reader, v2); break;
-        case 4: v3 = reader.uint32(); break;
+        case 4: v3 = decoder.readField(fields[3]!, reader, v3); break;
         case 5: v4 = decoder.readField(fields[4]!, reader, v4); break;
         case 6: v5 = decoder.readField(fields[5]!, reader, v5); break;
         case 7: v6 = decoder.readField(fields[6]!, reader, v6); break;
@@ -40,7 +40,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
       lease: v0,
       offset: v1,
       outcome: decoder.finish(fields[2]!, v2),
-      delayMs: v3,
+      delayMs: v3 === undefined ? undefined : decoder.finish(fields[3]!, v3),
       error: v4 === undefined ? undefined : decoder.finish(fields[4]!, v4),
       outputs: v5 === undefined ? undefined : decoder.finish(fields[5]!, v5),
       progress: v6 === undefined ? undefined : decoder.finish(fields[6]!, v6),

@@ -2422,7 +2422,7 @@ export type RescheduleRequest = Message<"cluster.v1.RescheduleRequest"> & {
   id: string;
 
   /**
-   * The new delay, measured from now. With 0, the record is appended before the response is sent.
+   * The new delay, measured from now. With 0 or less, the record is appended before the response is sent.
    *
    * @generated from field: optional uint64 delay_ms = 2;
    */

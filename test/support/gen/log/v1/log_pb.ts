@@ -1566,7 +1566,7 @@ export type WorkResult = Message<"log.v1.WorkResult"> & {
   outcome: WorkResult_Outcome;
 
   /**
-   * The delay before redelivery, for OUTCOME_FAIL and OUTCOME_RELEASE. At most 7 days.
+   * The delay before redelivery, for OUTCOME_FAIL and OUTCOME_RELEASE. At most 7 days. A negative number means 0.
    *
    * @generated from field: optional uint32 delay_ms = 4;
    */
@@ -2369,7 +2369,7 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   id: string;
 
   /**
-   * How long from now until the record is due.
+   * How long from now until the record is due. A negative number means 0.
    *
    * @generated from field: optional uint64 delay_ms = 4;
    */
