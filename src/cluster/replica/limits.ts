@@ -164,6 +164,12 @@ export const forwardBulkCallsMax = 32;
 export const forwardBulkBytesMax: number = 16 * MiB;
 /** The size of their requests, unless one append is larger. On a slow link, a small append waits for two of them. */
 export const forwardBulkCallBytesMax: number = 2 * quantumAppendBytesMax;
+/**
+ * For this long after a slow response, each client's small appends get a request of their own, up to this number of
+ * requests. The number leaves some requests for the remaining clients to share, even beside the bulk requests.
+ */
+export const forwardSeparateMs = 5_000;
+export const forwardSeparateCallsMax = 12;
 /** A client id is cut to this length before it is forwarded. The leader uses it only to give clients turns. */
 export const forwardedNameCharsMax = 128;
 /** The time that an append waits for a new leader: about the length of an election. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { encodeBatch, ProglogError, seededRandom, silentObserver, systemClock } from "#base";
-import type { AppendResponse, AppendOptions, AppendStream } from "#base";
+import type { AppendResponse, AppendOptions, AppendStream, Clock } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import {
@@ -82,6 +82,7 @@ interface Asked {
 function forwarder(
   local: Local,
   isCongested = false,
+  clock: Clock = systemClock,
 ): { readonly forwarder: Forwarder; readonly asked: Asked[] } {
   const asked: Asked[] = [];
   return {
@@ -99,7 +100,7 @@ function forwarder(
             fail: reject,
           });
         }),
-      clock: systemClock,
+      clock,
       random: seededRandom(1),
       observer: silentObserver,
       schedule: (task) => void setImmediate(task),
@@ -324,6 +325,56 @@ describe("appends on a follower", () => {
       ["shop", "2/h:1"],
       [undefined, undefined],
     ]);
+  });
+});
+
+describe("small appends of several clients", () => {
+  /** `send` appends for each `principal/client id` at the same time, and returns the clients in each request. */
+  function follower() {
+    const local = new Local();
+    local.levels.hasForwardedReceipts = true;
+    const time = { nowMs: 0 };
+    const clock = { now: () => 0, monotonic: () => time.nowMs } as Clock;
+    const { forwarder: at, asked } = forwarder(local, false, clock);
+    const send = async (...clients: string[]): Promise<string[]> => {
+      for (const [subject = "", clientId] of clients.map((each) => each.split("/"))) {
+        void at.append({ value: null }, { origin: { subject, clientId, deadlineMs: undefined } });
+      }
+      await tick();
+      return asked.map(({ request }) =>
+        request.appends.map(({ subject, client }) => `${subject}/${client?.id}`).join(),
+      );
+    };
+    const respondAfter = async (ms: number): Promise<void> => {
+      time.nowMs += ms;
+      for (const { request, answer } of asked.splice(0)) answer(request.appends.map(() => ok(0)));
+      await tick();
+    };
+    return { send, respondAfter, time };
+  }
+
+  test("share a request only while the leader responds promptly", async () => {
+    const { send, respondAfter, time } = follower();
+    await send("a/x");
+    await respondAfter(limits.commitQueueMs);
+    assert.deepEqual(await send("a/x", "b/x"), ["a/x,b/x"]);
+    await respondAfter(limits.commitQueueMs + 1);
+    assert.deepEqual(await send("a/x", "a/x", "b/x"), ["a/x,a/x", "b/x"]);
+    await respondAfter(0);
+    time.nowMs += limits.forwardSeparateMs - 1;
+    assert.deepEqual(await send("a/x", "a/y"), ["a/x", "a/y"]);
+    await respondAfter(1);
+    assert.deepEqual(await send("a/x", "b/x"), ["a/x,b/x"]);
+  });
+
+  test("are all sent immediately, even if there are more clients than requests", async () => {
+    const { send, respondAfter } = follower();
+    await send("a/x");
+    await respondAfter(1_000);
+    const clients = Array.from({ length: 2 * limits.forwardCallsMax }, (_, at) => `a/${at}`);
+    const requests = await send(...clients);
+    assert.equal(requests.length, limits.forwardSeparateCallsMax + 1);
+    assert.equal(requests.join(), clients.join());
   });
 });
 

@@ -125,6 +125,8 @@ interface Waiting {
  * - The size of queued and pending appends is limited, and clients take turns, as on the leader.
  * - The leader responds to a request when all of its appends have had their turn. So a *bulk* connection, which has
  *   more than a quantum pending, gets requests of its own, and cannot use all requests.
+ * - A small append waits for its turn too if its principal or client id has a backlog, perhaps at another server. So
+ *   while responses are slow, clients do not share a request, unless requests are scarce.
  * - Only one bulk request waits for the connection to the leader. On a slow link, the backlog thus stays in the fair
  *   queue. In the connection's queue, it would delay small appends and Raft's acknowledgements, and overflow.
  */
@@ -139,6 +141,7 @@ export class Forwarder {
   readonly #bulk = { calls: 0, bytes: 0 };
   /** The leaders for whose connection a bulk request is waiting. A hung leader must not block its successor. */
   readonly #unwritten = new Set<number>();
+  #slowResponseAtMs = -Infinity;
   #nextStream: number;
   #isScheduled = false;
 
@@ -321,11 +324,19 @@ export class Forwarder {
       bulk.calls >= limits.forwardBulkCallsMax || bulk.bytes >= limits.forwardBulkBytesMax;
     if (isBulk && (isFull || this.#unwritten.has(leader.replicaId))) return false;
     const bytesMax = isBulk ? limits.forwardBulkCallBytesMax : baseLimits.forwardCallBytesMax;
-    const carried = this.#take(leader.replicaId, term, bytesMax, (other) =>
-      isBulk ? isSameConnection(other, sender) : !this.#isBulk(other),
-    );
+    const isSeparate = this.#separatesClients;
+    const carried = this.#take(leader.replicaId, term, bytesMax, (other) => {
+      if (isBulk) return isSameConnection(other, sender);
+      return !this.#isBulk(other) && (!isSeparate || isSameClient(other, sender));
+    });
     if (carried.length > 0) this.#send(leader, term, carried, isBulk);
     return true;
+  }
+
+  /** Further requests cost CPU time, and help only if appends wait for their turns at the leader. */
+  get #separatesClients(): boolean {
+    if (this.#calls - this.#bulk.calls >= limits.forwardSeparateCallsMax) return false;
+    return this.#deps.clock.monotonic() - this.#slowResponseAtMs < limits.forwardSeparateMs;
   }
 
   #isBulk(sender: Sender): boolean {
@@ -409,6 +420,7 @@ export class Forwarder {
   ): void {
     const { ask, observer, clock } = this.#deps;
     const nowMs = clock.now();
+    const sentAtMs = clock.monotonic();
     const timeoutMs = Math.max(...carried.map(({ options }) => timeoutOf(options, nowMs)));
     const spans = carried.map(({ options }) =>
       options.span?.child("log.forward", { leader: leader.name }),
@@ -435,6 +447,8 @@ export class Forwarder {
       .then((results) => {
         onWritten?.();
         this.#countCall(-1, bulkBytes);
+        const endedAtMs = clock.monotonic();
+        if (endedAtMs - sentAtMs > limits.commitQueueMs) this.#slowResponseAtMs = endedAtMs;
         for (const [at, waiting] of carried.entries()) {
           const result = results[at] as ForwardResult;
           spans[at]?.end(result.kind === "failed" ? spanErrorOf(result.error) : undefined);
@@ -518,8 +532,12 @@ function cut(name = ""): string {
   return name.slice(0, limits.forwardedNameCharsMax);
 }
 
+function isSameClient(a: Sender, b: Sender): boolean {
+  return a.clientId === b.clientId && a.subject === b.subject;
+}
+
 function isSameConnection(a: Sender, b: Sender): boolean {
-  return a.connection === b.connection && a.clientId === b.clientId && a.subject === b.subject;
+  return a.connection === b.connection && isSameClient(a, b);
 }
 
 function timeoutOf({ origin }: AppendOptions, nowMs: number): number {
