@@ -114,6 +114,57 @@ test("a round that is sent between two commits of one fsync does not open the wi
   assert.equal(window.bytesMax, limits.commitWindowBytesMin);
 });
 
+test("small rounds that share an fsync with a large one do not raise the base latency", () => {
+  for (const isInParts of [false, true]) {
+    const window = new CommitWindow();
+    window.sent(1, 200, 200, 0);
+    window.committed(1, 1);
+    for (const index of [100, 200, 300]) {
+      const nowMs = 10 * index;
+      window.sent(index, 200, 200, nowMs);
+      window.sent(index + 2, MB, MB, nowMs, [{ lastIndex: index + 1, dataBytes: MB / 2 }]);
+      if (isInParts) window.committed(index + 1, nowMs + 500);
+      window.committed(index + 2, nowMs + 500);
+      assert.equal(window.bytesMax, limits.commitWindowBytesMin);
+    }
+  }
+});
+
+/** A window whose only sample was spoiled, and which has then sent a probe with the index 6. */
+function withLoneProbe() {
+  const window = new CommitWindow();
+  const dueMs = limits.commitProbeMsMin;
+  window.sent(1, 200, 200, 0);
+  window.sent(2, MB, MB, 0);
+  window.committed(2, 100);
+  window.sent(3, 200, 200, dueMs - 100);
+  window.sent(4, MB, MB, dueMs - 100);
+  window.committed(4, dueMs);
+  window.heldBack(dueMs);
+  assert.ok(window.isProbeDue, "spoiled samples must not postpone the probe");
+  window.sent(6, 0, 0, dueMs);
+  return window;
+}
+
+test("after a spoiled sample, data waits for the commit of one probe, however long it takes", () => {
+  const window = withLoneProbe();
+  window.committed(5, 1_000);
+  window.heldBack(10_000);
+  assert.deepEqual([window.roomBytes, window.isProbeDue], [0, false]);
+  window.committed(6, 10_000);
+  assert.ok(window.roomBytes > 0);
+  window.heldBack(1e6);
+  assert.ok(window.isProbeDue);
+  window.sent(7, 0, 0, 1e6);
+  assert.ok(window.roomBytes > 0, "data follows the next probe immediately");
+});
+
+test("a probe that is lost with the leadership does not keep the window closed", () => {
+  const window = withLoneProbe();
+  window.clear();
+  assert.ok(window.roomBytes > 0);
+});
+
 test("each committed part of a round makes room once", () => {
   const window = new CommitWindow();
   const parts = [1, 2].map((lastIndex) => ({ lastIndex, dataBytes: 300_000 }));

@@ -51,7 +51,8 @@ interface Proof {
  * the window remembers the rate that it has proved, until a commit is late or `commitProofMs` have passed.
  *
  * The base latency can change while the log is too busy to measure it. So the window occasionally closes until all data
- * is committed, and the leader then appends a no-op entry as a *probe*, like BBR's ProbeRTT.
+ * is committed, and the leader then appends a no-op entry as a *probe*, like BBR's ProbeRTT. Data follows a
+ * probe immediately, and may share its fsync. That spoils the sample, so the next probe is then committed alone.
  */
 export class CommitWindow {
   #bytesMax: number = limits.commitWindowBytesInitial;
@@ -64,6 +65,10 @@ export class CommitWindow {
   #baseMs: [number, number] = [Infinity, Infinity];
   #baseAtMs = -Infinity;
   #wantsProbe = false;
+  /** Whether the latest sample of the base latency was discarded, because a large write was committed with it. */
+  #isSampleSpoiled = false;
+  /** The index of a probe that must be committed before more data is sent. */
+  #loneProbeIndex: number | undefined;
   #proof: Proof | undefined;
 
   get bytesMax(): number {
@@ -72,7 +77,8 @@ export class CommitWindow {
 
   /** How many more bytes of data the leader may append now. */
   get roomBytes(): number {
-    return this.#wantsProbe ? 0 : this.#bytesMax - this.#dataBytes;
+    if (this.#wantsProbe || this.#loneProbeIndex !== undefined) return 0;
+    return this.#bytesMax - this.#dataBytes;
   }
 
   /** Whether the leader must append a probe now, and pass it to `sent`. */
@@ -100,6 +106,7 @@ export class CommitWindow {
 
   /** Call this when the window has held back data. Only then is the base latency worth a probe. */
   heldBack(nowMs: number): void {
+    if (this.#loneProbeIndex !== undefined) return;
     const intervalMs = Math.max(limits.commitProbeMsMin, limits.commitProbeLatencies * this.#base);
     if (nowMs - this.#baseAtMs >= intervalMs) this.#wantsProbe = true;
   }
@@ -127,18 +134,26 @@ export class CommitWindow {
     });
     // Control entries never stop, so a probe cannot wait until they are committed too. It then gives no sample.
     if (this.#bytes > limits.smallAppendBytesMax && !this.isProbeDue) return;
+    if (this.#isSampleSpoiled) {
+      // Other small rounds could all be spoiled too, so they do not postpone the probe.
+      if (!this.isProbeDue) return;
+      this.#loneProbeIndex = lastIndex;
+    }
     this.#wantsProbe = false;
     this.#baseAtMs = nowMs;
   }
 
   committed(index: number, nowMs: number): void {
     const flights = this.#flights;
+    if (index >= (this.#loneProbeIndex ?? Infinity)) this.#loneProbeIndex = undefined;
+    const hasLargeWrite = this.#bytesUpTo(index) > limits.smallAppendBytesMax;
     for (let first = flights.peek(); first && first.lastIndex <= index; first = flights.peek()) {
       flights.shift();
       this.#bytes -= first.bytes;
       this.#dataBytes -= first.dataBytes;
       this.#busySinceMs = nowMs;
       this.#sendingSinceMs = first.sentAtMs;
+      this.#sampleBase(first, nowMs, hasLargeWrite);
       this.#adapt(first, nowMs);
     }
     const oldest = flights.peek();
@@ -151,6 +166,7 @@ export class CommitWindow {
     this.#bytes = 0;
     this.#dataBytes = 0;
     this.#wantsProbe = false;
+    this.#loneProbeIndex = undefined;
   }
 
   get #base(): number {
@@ -172,6 +188,25 @@ export class CommitWindow {
     return Math.min(this.#bytesMax, Math.max(provedBytes, limits.commitWindowBytesInitial));
   }
 
+  /** The bytes of the rounds that a commit of `index` completes, or begins to. */
+  #bytesUpTo(index: number): number {
+    let sum = 0;
+    for (const { lastIndex, bytes, parts } of this.#flights) {
+      if ((parts[0]?.lastIndex ?? lastIndex) > index) break;
+      sum += bytes;
+    }
+    return sum;
+  }
+
+  /** Any commit gives an upper bound for the base latency. Only a small write can show that it has risen. */
+  #sampleBase({ totalBytes, sentAtMs }: Flight, nowMs: number, hasLargeWrite: boolean): void {
+    const latencyMs = nowMs - sentAtMs;
+    const isSmall = totalBytes <= limits.smallAppendBytesMax;
+    const isValid = (isSmall && !hasLargeWrite) || latencyMs < this.#base;
+    if (isValid) this.#baseMs = [this.#baseMs[1], latencyMs];
+    if (isSmall) this.#isSampleSpoiled = !isValid;
+  }
+
   /** One round can fill the window. If it made room only as a whole, the link would then idle for a round trip. */
   #releaseParts(flight: Flight, index: number): void {
     for (const { lastIndex, dataBytes } of flight.parts) {
@@ -188,9 +223,7 @@ export class CommitWindow {
 
   #adapt({ totalBytes: bytes, sentAtMs, busySinceMs, sendingMs }: Flight, nowMs: number): void {
     const latencyMs = nowMs - sentAtMs;
-    const [, latestMs] = this.#baseMs;
     const isSmall = bytes <= limits.smallAppendBytesMax;
-    if (isSmall || latencyMs < this.#base) this.#baseMs = [latestMs, latencyMs];
     const targetMs = this.#targetMs;
     const isLate = latencyMs > targetMs;
     if (isLate && isSmall) return;
