@@ -4,9 +4,9 @@ import type { Mistake } from "./bug.ts";
 export const JOB_BUGS: readonly Mistake[] = [
   {
     name: "id-ignores-redrive",
-    file: "src/groups/consumers/driver/job-ids/job-endings.ts",
-    find: "!isRedriving(group)",
-    replace: "true",
+    file: "src/groups/consumers/driver/job-ids/group-endings.ts",
+    find: 'return "redriven";',
+    replace: 'return "ended";',
     why: "an id starts a second job while its first is being redriven",
   },
   {

@@ -183,7 +183,7 @@ export class Clients {
     );
     this.#count(rare.ofReport(this.model, reference, report));
     this.#read("J2", ["jobState", group, reference, report], (model) =>
-      this.#allows(rules.resolve(model, reference), group, report),
+      rules.resolveAll(model, reference).some((job) => this.#allows(job, group, report)),
     );
   }
 

@@ -63,9 +63,36 @@ export function newestWith(model: Model, jobId: string | undefined): Job | undef
   return job?.gone === "erased" ? undefined : job;
 }
 
+/** The id's newest job if that is unfinished, or else the newest of its earlier jobs that is being redriven. */
 export function holderOf(model: Model, jobId: string | undefined): Job | undefined {
-  const job = newestWith(model, jobId);
-  return job !== undefined && isUnfinished(job) ? job : undefined;
+  const newest = newestWith(model, jobId);
+  const isRunning = (job: Job, group: Group): boolean =>
+    job.in[group].state === "active" && job.in[group].letter === undefined;
+  if (newest && GROUPS.some((group) => isOpen(newest, group) || isRunning(newest, group))) {
+    return newest;
+  }
+  return jobsWith(model, jobId).findLast((job) => GROUPS.some((group) => isRedriven(job, group)));
+}
+
+/** The jobs that run from a letter that is gone. They hold their id only if the leader has read that letter. */
+export function doubtfulHoldersOf(model: Model, jobId: string | undefined): Job[] {
+  const runsFromGone = ({ state, letter, isLetterGone }: Progress): boolean =>
+    state === "active" && letter !== undefined && isLetterGone === true;
+  return jobsWith(model, jobId).filter((job) => Object.values(job.in).some(runsFromGone));
+}
+
+/** The jobs that an id may mean. The first is the usual one. */
+export function meaningsOf(model: Model, jobId: string | undefined): (Job | undefined)[] {
+  const meant = holderOf(model, jobId) ?? newestWith(model, jobId);
+  // After an erasure of the newest job, an earlier one keeps the id that a redrive has given back to it.
+  const redriven = (meant === undefined ? jobsWith(model, jobId) : []).filter((job) =>
+    GROUPS.some((group) => job.in[group].letter !== undefined),
+  );
+  return [meant, ...doubtfulHoldersOf(model, jobId), ...redriven];
+}
+
+function jobsWith(model: Model, jobId: string | undefined): Job[] {
+  return model.filter((job) => jobId !== undefined && job.jobId === jobId && job.gone !== "erased");
 }
 
 export function isUnfinished(job: Job): boolean {

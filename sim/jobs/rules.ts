@@ -2,12 +2,13 @@
 import type { JobPosition, JobReport, ScheduleResult } from "../../src/base/index.ts";
 import { obscured } from "./log-events.ts";
 import {
+  doubtfulHoldersOf,
   holderOf,
   isLost,
   isQueued,
   jobOf,
   mayRun,
-  newestWith,
+  meaningsOf,
   outranks,
   readyIn,
   statesOf,
@@ -22,12 +23,16 @@ export const SLEEP_MS = 86_400_000;
 
 export interface Reference {
   readonly sent: JobPosition;
-  /** The job that it means. Without this, it means the newest job with its id. */
+  /** The job that it means. Without this, its id decides. */
   readonly serial?: number;
 }
 
-export function resolve(model: Model, { sent, serial }: Reference): Job | undefined {
-  return serial === undefined ? newestWith(model, sent.jobId) : jobOf(model, serial);
+export function resolve(model: Model, reference: Reference): Job | undefined {
+  return resolveAll(model, reference)[0];
+}
+
+export function resolveAll(model: Model, { sent, serial }: Reference): (Job | undefined)[] {
+  return serial === undefined ? meaningsOf(model, sent.jobId) : [jobOf(model, serial)];
 }
 
 export function isResultFor(job: Job, { partition, offset, atMs }: ScheduleResult): boolean {
@@ -44,6 +49,7 @@ export function allowsResult(model: Model, order: Order, result: ScheduleResult)
   } else if (result.duplicate) {
     // A retry must find its own job, unless an erasure has removed all traces of that.
     if (job !== undefined && job.gone !== "erased") return false;
+    if (doubtfulHoldersOf(model, jobId).some((each) => isResultFor(each, result))) return true;
     job = holderOf(model, jobId);
   }
   if (job === undefined) return false;
@@ -96,12 +102,13 @@ export function changed(
   change: typeof cancelled,
   response: boolean | undefined,
 ): Model[] {
-  const job = resolve(model, reference);
-  const after = job && change(job, group);
-  const ifTrue = after === undefined ? [] : [withJob(model, after)];
-  if (response === undefined) return [model, ...ifTrue];
-  if (response) return ifTrue;
-  return after === undefined || statesOf(job, group).includes("unknown") ? [model] : [];
+  return resolveAll(model, reference).flatMap((job) => {
+    const after = job && change(job, group);
+    const ifTrue = after === undefined ? [] : [withJob(model, after)];
+    if (response === undefined) return [model, ...ifTrue];
+    if (response) return ifTrue;
+    return after === undefined || statesOf(job, group).includes("unknown") ? [model] : [];
+  });
 }
 
 export function leased(

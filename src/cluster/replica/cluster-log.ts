@@ -1,4 +1,5 @@
 import {
+  decodeReceipt,
   hasAppendTimes,
   LARGE_RECORDS_LEVEL,
   problemOf,
@@ -296,6 +297,11 @@ export class ClusterLog {
 
   hasEntry(id: EntryId): boolean {
     return this.#replica.receipts.hasEntry(id);
+  }
+
+  committedEntry(): EntryId {
+    const { receipts, consensus } = this.#replica;
+    return decodeReceipt(receipts.of(consensus.term, consensus.commitIndex));
   }
 
   servers(): ServersInfo {

@@ -122,6 +122,9 @@ export interface Topics {
    */
   hasEntry(id: EntryId): boolean;
 
+  /** The latest committed entry. Only for the leader, once it has committed an entry of its own. */
+  committedEntry(): EntryId;
+
   /** Describes every server, which is too slow for each request. Use `term` and `clusterId` there. */
   servers(): ServersInfo;
 

@@ -45,6 +45,8 @@ export class ActiveGroups {
   readonly deadTopics: DeadTopics;
   /** The offsets that an operator has skipped, by lane. Their dead letters may use the room for commands. */
   readonly skipped: WeakMap<Lane, number> = new WeakMap();
+  /** The groups that have dead letters in the uncommitted entry. */
+  readonly dying: Set<Group> = new Set();
   readonly deps: Dependencies;
   /** Schedules a `ConsumerRound`, which applies the pending work and commits it as one log entry. */
   readonly onChange: () => void;

@@ -55,6 +55,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       break;
     }
     entry.add(letters);
+    groups.dying.add(group);
     // If a redriven dead letter fails again and cannot be read in full, the headers that identify the original job are
     // unavailable. A job lookup would then find no new dead letter, and report success. Mark the outcome as unknown
     // instead.

@@ -8,11 +8,12 @@ import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
-import { jobProgressOf } from "./job-ids/job-endings.ts";
+import { GroupEndings } from "./job-ids/group-endings.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import { Jobs } from "./jobs/jobs.ts";
+import { LetterIndexes } from "./jobs/letter-index.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
@@ -79,9 +80,10 @@ export class Leadership {
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new StateRewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.shares);
-    const progress = jobProgressOf(this.groups, (...job) => this.jobs.ends.hasEnded(...job));
+    const indexes = new LetterIndexes();
+    const progress = { ends: new GroupEndings(this, indexes), cache: this.groups.cache };
     this.delays = new Delays(deps, core, () => this.#requestRound(), progress);
-    this.jobs = new Jobs(this);
+    this.jobs = new Jobs(this, indexes);
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }
 
@@ -256,6 +258,7 @@ export class Leadership {
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       const batches = round.attachments.batches(wallMs);
       const appended = await log.append(record, kept.map(recordOfError), batches);
+      this.groups.dying.clear();
       this.#reporter.committed(reports);
       this.groups.counters.committed(reports);
       this.delays.committed((attachment) => round.attachments.offsetOf(attachment, appended));
@@ -264,6 +267,7 @@ export class Leadership {
       this.#options.onCommit();
       this.#rewriter.afterCommit();
       this.jobs.committed();
+      this.delays.topics.jobRoom.committed(reports.keys());
       settle();
     } else if (command !== undefined || round.responses.some(statesLeases)) {
       this.#confirm(settle);

@@ -177,7 +177,10 @@ export class DelayedTopic {
     );
     const endings = new JobEndings(host, this.source.name, records);
     const onResize = (count: number, ids: number): void => jobRoom.count(this, count, ids);
-    const rows = new JobRows({ deps, reader, reads, owner, signal, records, endings, onResize });
+    const hasRoom = (): boolean => jobRoom.admitsSoon(this, rows, 1);
+    const room = { rowsMax: jobRoom.rowsMax, hasRoom, onResize };
+    const storage = { deps, reader, reads, owner, signal, records };
+    const rows: JobRows = new JobRows({ ...storage, ...room, host, topic: this.source, endings });
     jobRoom.enter(rows, this);
     return rows;
   }

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hashBytes } from "#base";
 import type { WorkResult } from "#base";
 import { later, send } from "../testing/delays.ts";
-import { bytes, DEAD_TOPIC, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
+import { addJob, die, holderOf } from "../testing/jobs.ts";
+import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { GroupEndings } from "./group-endings.ts";
 import { JobEndings } from "./job-endings.ts";
 import * as limits from "./limits.ts";
 
@@ -37,8 +38,7 @@ test("a result waits, and does not fail, if dead letters must be read to decide 
   withRig(async (rig) => {
     const result = await reuseBesideLetters(rig, [KEY.group]);
     // This is what the round sees if a redrive begins after the call was prepared.
-    const { ends } = await rig.consumers.jobs();
-    const reading = t.mock.method(ends, "hasEnded", () => Promise.resolve());
+    const reading = t.mock.method(GroupEndings.prototype, "of", () => Promise.resolve());
     assert.deepEqual(await rig.report(result), ["RESOURCE_EXHAUSTED"]);
     await rig.pass(1_000);
     reading.mock.restore();
@@ -48,40 +48,26 @@ test("a result waits, and does not fail, if dead letters must be read to decide 
 
 test("each redrive has its dead letters read, even after an earlier one", () =>
   withRig(async (rig) => {
-    const jobs = await rig.consumers.jobs();
-    for (const [offset, key] of ["a", "b"].entries()) {
-      await rig.produce([key]);
-      await rig.report(resultOf(await rig.leaseOne(), "reject"));
-      await rig.until(() => rig.summary.deadRecords === 1);
+    for (const [offset, jobId] of ["a", "b"].entries()) {
+      await addJob(rig, jobId);
+      await die(rig);
       await rig.consumers.table?.redrive(KEY);
-      const group = jobs.groupOf(KEY) ?? assert.fail();
-      const hasEnded = () => jobs.ends.hasEnded(group, 0, offset, hashBytes(bytes(key), 0, 1));
-      const reading = hasEnded();
-      assert.ok(reading instanceof Promise && hasEnded() === reading);
-      await reading;
-      assert.equal(hasEnded(), false);
-      const letter = await rig.leaseOne({ waitMs: 30_000 });
-      assert.equal(textOf(letter.records[0]?.key), key);
-      await rig.report(resultOf(letter));
+      assert.equal(await holderOf(rig, jobId), offset);
+      await rig.report(resultOf(await rig.leaseOne({ waitMs: 30_000 })));
     }
   }));
 
 for (const removal of ["deleted", "erased"]) {
   test(`a redriven job has ended once its dead letter is ${removal}`, () =>
     withRig(async (rig) => {
-      await rig.produce(["a"]);
-      await rig.report(resultOf(await rig.leaseOne(), "reject"));
-      await rig.until(() => rig.summary.deadRecords === 1);
+      await addJob(rig, "a");
+      await die(rig);
       await rig.consumers.table?.redrive(KEY);
-      const jobs = await rig.consumers.jobs();
-      const group = jobs.groupOf(KEY) ?? assert.fail();
-      const hasEnded = () => jobs.ends.hasEnded(group, 0, 0, hashBytes(bytes("a"), 0, 1));
-      await hasEnded();
-      assert.equal(hasEnded(), false);
+      assert.equal(await holderOf(rig, "a"), 0);
       const letters = { topic: DEAD_TOPIC, partition: 0 };
       if (removal === "deleted") await rig.replica.retention.removeBefore(letters, 1);
       else await rig.replica.eraser.eraseRecords(letters, { from: 0, to: 1 });
-      assert.equal(hasEnded(), true);
+      assert.equal(await holderOf(rig, "a"), undefined);
     }));
 }
 
@@ -100,7 +86,9 @@ test("the groups of a topic's deleted predecessor hold no id", () => {
   const host = {
     deps: { topics: { partition: () => log }, kafkaGroups: { behind: () => undefined } },
     groups: { reading: () => [{ topicId: 1 }, { topicId: 2 }] },
-    progress: { hasEnded: ({ topicId }: { topicId: number }) => topicId === 2 },
+    progress: {
+      ends: { of: (group: { topicId: number }) => (group.topicId === 2 ? "ended" : "queued") },
+    },
   };
   const endings = new JobEndings(host as never, KEY.topic, {} as never);
   const job = {

@@ -1,29 +1,17 @@
-/** Decides whether a job has ended, so that its id can start a new one. */
-import { hasFinished, includes, isRedriving } from "#groups/consumers/core";
+/** Decides whether all groups of a topic have ended a job. */
 import type { Dispatcher, Group } from "#groups/consumers/core";
-import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
-import { lettersOf } from "../dead-topics.ts";
 import type { PendingLog } from "../delays/pending-log.ts";
-import type { LetterIndex, LetterIndexes } from "../jobs/letter-index.ts";
-import { readChunk } from "../jobs/read-chunk.ts";
-import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 import type { RecordCache } from "../record-cache.ts";
+import type { GroupEnding, GroupEndings } from "./group-endings.ts";
 import { UNPLACED } from "./job-row.ts";
 import type { Whereabouts } from "./job-row.ts";
 
 /** What job ids need to know about consumer groups and their records. */
 export interface JobProgress {
-  /** A promise means that dead letters must be read first. Ask again when it has resolved. */
-  hasEnded(
-    group: Group,
-    partition: number,
-    offset: number,
-    keyHash: number,
-  ): boolean | Promise<void>;
-  /** Reads a committed record, to see whether compaction has removed it. */
-  exists(log: PartitionReader, offset: number, subject: string): Promise<boolean>;
+  readonly ends: Pick<GroupEndings, "of" | "readLetters">;
+  readonly cache: RecordCache;
 }
 
 export interface EndingsHost {
@@ -32,10 +20,9 @@ export interface EndingsHost {
   readonly progress: JobProgress;
 }
 
-/** The row of a job that is `gone` must be removed. A promise is that of `JobProgress.hasEnded`. */
-export type Ending = "unfinished" | "ended" | "gone" | Promise<void>;
+/** The row of a job that is `gone` must be removed. For `dead`, `unsure` and promises, see `GroupEndings`. */
+export type Ending = "unfinished" | "dead" | "ended" | "unsure" | "gone" | Promise<void>;
 
-/** Decides for all groups of a topic. */
 export class JobEndings {
   readonly #host: EndingsHost;
   readonly #topic: string;
@@ -68,90 +55,37 @@ export class JobEndings {
     if (stage === "delayed" || offset === UNPLACED) return "unfinished";
     const { deps, groups, progress } = this.#host;
     const log = this.logOf(partition) as PartitionReader;
-    const isDeleted = offset < log.lowestOffset;
-    let hasGroups = false;
+    let ending: Ending | undefined;
     for (const group of groups.reading(this.#topic)) {
       if (group.topicId !== log.topicId) continue;
-      hasGroups = true;
-      // A redriven job runs from its dead letter, which can outlive the record.
-      if (isDeleted && !hasPassed(group, partition, offset, keyHash)) continue;
-      const ended = progress.hasEnded(group, partition, offset, keyHash);
-      if (ended === false) return "unfinished";
-      if (ended !== true) return ended;
+      const found = progress.ends.of(group, { log, offset }, keyHash);
+      if (typeof found !== "string") return found;
+      if (isUnfinished(found)) return "unfinished";
+      if (ending === undefined || ending === "ended" || found === "dead") ending = found;
     }
-    if (isDeleted) return "ended";
+    if (offset < log.lowestOffset) return ending ?? "ended";
     if (deps.kafkaGroups.behind(log, offset + 1) !== undefined) return "unfinished";
-    hasGroups ||= deps.kafkaGroups.behind(log, Infinity) !== undefined;
-    return hasGroups ? "ended" : "unfinished";
+    if (ending !== undefined) return ending;
+    return deps.kafkaGroups.behind(log, Infinity) === undefined ? "unfinished" : "ended";
+  }
+
+  /** The ending in each worker group. Empty unless the job's record has been appended. */
+  byGroup(job: Whereabouts): { group: Group; ending: GroupEnding | Promise<void> }[] {
+    const { stage, partition, offset, keyHash } = job;
+    if (stage !== "appended" || offset === UNPLACED || this.isGone(job)) return [];
+    const { groups, progress } = this.#host;
+    const log = this.logOf(partition) as PartitionReader;
+    return [...groups.reading(this.#topic)]
+      .filter(({ topicId }) => topicId === log.topicId)
+      .map((group) => ({ group, ending: progress.ends.of(group, { log, offset }, keyHash) }));
+  }
+
+  /** See `GroupEndings.readLetters`. */
+  readLetters(): Promise<boolean> {
+    return this.#host.progress.ends.readLetters(this.#topic);
   }
 }
 
-function hasPassed(group: Group, partition: number, offset: number, keyHash: number): boolean {
-  return hasFinished(group.partitions[partition], { from: offset, to: offset + 1 }, keyHash);
-}
-
-/** The part of `ActiveGroups` that is needed to read dead letters. */
-interface LettersHost {
-  readonly deps: Dependencies;
-  readonly cache: RecordCache;
-}
-
-/** Decides for one group. */
-export class GroupEndings {
-  readonly #host: LettersHost;
-  readonly #indexes: LetterIndexes;
-  readonly #loads = new Map<LetterIndex, Promise<void>>();
-
-  constructor(host: LettersHost, indexes: LetterIndexes) {
-    this.#host = host;
-    this.#indexes = indexes;
-  }
-
-  /**
-   * Whether the job is finished, cancelled, or dead and not being redriven. During a redrive, this can return a promise
-   * instead: ask again once it has resolved. It rejects if the dead letters cannot be read.
-   */
-  hasEnded(group: Group, partition: number, offset: number, hash: number): boolean | Promise<void> {
-    const { partitions, dead, choice } = group;
-    const source = partitions[partition];
-    if (!source || !hasFinished(source, { from: offset, to: offset + 1 }, hash)) return false;
-    if (offset >= source.outcomes.deadBelow || !isRedriving(group)) return true;
-    const log = lettersOf(this.#host.deps.topics, group);
-    if (log?.topicId !== dead.redriveTopicId) return true;
-    const index = this.#indexes.of(group, log);
-    const end = Math.min(dead.redriveTo, log.stableOffset);
-    if (index.end < end) return this.#loads.get(index) ?? this.#load(index, end, group.owner);
-    const letter = index.find(partition, offset);
-    if (typeof letter !== "number" || letter >= end) return true;
-    if (letter < log.lowestOffset || log.isErased(letter)) return true;
-    if (choice !== undefined && !includes(choice.redriven, letter)) return true;
-    return hasFinished(dead, { from: letter, to: letter + 1 }, hash);
-  }
-
-  #load(index: LetterIndex, end: number, subject: string): Promise<void> {
-    const load = this.#indexes
-      .extend(index, end, this.#host.cache, { subject })
-      .finally(() => this.#loads.delete(index));
-    // Not every caller waits.
-    load.catch(failureOf);
-    this.#loads.set(index, load);
-    return load;
-  }
-}
-
-export function jobProgressOf(
-  { cache }: { readonly cache: RecordCache },
-  hasEnded: JobProgress["hasEnded"],
-): JobProgress {
-  return {
-    hasEnded,
-    async exists(log, offset, subject) {
-      const chunk = await readChunk(cache, log, offset, {
-        readBytes: limits.headReadBytes,
-        sender: subject,
-      });
-      const kind = chunk?.recordAt(offset).kind;
-      return kind === "record" || kind === "unfit";
-    },
-  };
+export function isUnfinished(ending: GroupEnding): ending is "queued" | "leased" | "redriven" {
+  return ending === "queued" || ending === "leased" || ending === "redriven";
 }

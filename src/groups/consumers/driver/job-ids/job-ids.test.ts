@@ -12,6 +12,7 @@ import { JobEndings } from "./job-endings.ts";
 import { JobRoom } from "./job-room.ts";
 import { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
+import { RowReviews } from "./row-reviews.ts";
 
 /** One topic's share is 14 ids. */
 const FEW_IDS = { delayLimits: { ...driverLimits.delays, jobIdsMax: 16 } };
@@ -249,7 +250,7 @@ test("a step of a manual clock notes the end of a job in a topic without ids", (
 
 /** Takes steps of a manual clock, and returns for each whether it reviewed all jobs. */
 async function fullReviews(t: TestContext, rig: Rig, stepsMs: number[]): Promise<boolean[]> {
-  const { mock } = t.mock.method(JobRows.prototype, "reviewOldest");
+  const { mock } = t.mock.method(RowReviews.prototype, "reviewOldest");
   const results: boolean[] = [];
   for (const ms of stepsMs) {
     await stepManualClock(rig, ms);

@@ -8,6 +8,9 @@ import { isRedriving, NO_KEY } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
 import type { Attachment, Placement } from "../attachments.ts";
 import type { DelayedTopic } from "../delays/delayed-topic.ts";
+import { readChunk } from "../jobs/read-chunk.ts";
+import { headReadBytes } from "../limits.ts";
+import type { Meaning } from "./id-meanings.ts";
 import { encodeRow, newRow, UNPLACED } from "./job-row.ts";
 import type { Row } from "./job-row.ts";
 import type { JobRows } from "./job-rows.ts";
@@ -15,6 +18,7 @@ import * as limits from "./limits.ts";
 import { keyOf } from "../delays/stored.ts";
 import type { Located, Terms } from "../delays/stored.ts";
 import {
+  byPosition,
   nameInPendingId,
   nameOfPending,
   pendingIdOf,
@@ -48,7 +52,7 @@ export class Claim implements JobName {
   readonly #draftKey: string;
   readonly #hasToken: boolean;
   readonly #newest: Row | undefined;
-  #isNewestGone = false;
+  #newestEnding: Meaning["ending"] | undefined;
 
   constructor(topic: DelayedTopic, draft: Draft, jobId: string, callToken: string | undefined) {
     this.key = keyOf(jobId);
@@ -71,12 +75,27 @@ export class Claim implements JobName {
 
   /** The unfinished job that has the id. */
   holder(): PlannedResult | undefined {
-    const row = this.#newest;
-    if (row === undefined || row.stage === "cancelled") return undefined;
-    const ending = this.#draft.has(this.#draftKey) ? "unfinished" : this.#rows.endingOf(this.key);
-    if (typeof ending !== "string") throw new Undecided(ending);
-    this.#isNewestGone = ending === "gone";
-    return ending === "unfinished" ? this.#resultOf(row, true) : undefined;
+    const drafted = this.#draft.get(this.#draftKey);
+    if (drafted !== undefined && drafted.stage !== "cancelled") {
+      return this.#resultOf(drafted, true);
+    }
+    const topic = this.#topic;
+    const rows = this.#rows;
+    const isPaused = rows.letters.isPaused;
+    const meaning = rows.meaningOf(this.key);
+    if (meaning instanceof Promise) {
+      // An output must not wait for redriven ids that do not fit, because their jobs may be waiting for it.
+      if (isPaused) topic.host.jobRoom.check(topic, rows, 1);
+      throw new Undecided(meaning);
+    }
+    if (drafted !== undefined) {
+      // This call cancels the newest job, but an earlier one may still hold the id.
+      const earlier = rows.earlierHolderOf(this.key);
+      if (earlier instanceof Promise) throw new Undecided(earlier);
+      return earlier && this.#resultOf(earlier, true);
+    }
+    this.#newestEnding = meaning?.ending;
+    return meaning?.ending === "unfinished" ? this.#resultOf(meaning.row, true) : undefined;
   }
 
   /** Throws if an attempt since `firstAttemptMs` may have added a job whose row has been removed. */
@@ -95,12 +114,18 @@ export class Claim implements JobName {
     const { key } = this;
     const rows = this.#rows;
     const previous = this.#newest;
-    if (this.#isNewestGone) {
+    const ending = this.#newestEnding;
+    if (ending === "gone") {
       into.push(rows.attachment(key, null));
     } else if (previous !== undefined && (previous.hasToken || previous.wasDelayed)) {
       // A retry or a receipt may still ask for the previous job.
       const ownKey = ticketKeyOf({ key, ticket: previous.ticket });
       into.push(rows.attachment(ownKey, encodeRow({ ...previous, holdsId: false })));
+    }
+    if (previous !== undefined && (ending === "dead" || ending === "unsure")) {
+      // A redrive may give the id back to the previous job.
+      const copy = byPosition(previous);
+      into.push(rows.attachment(ticketKeyOf({ key, ticket: copy.ticket }), encodeRow(copy)));
     }
     const row = newRow(this.ticket, nowMs);
     row.holdsId = true;
@@ -156,24 +181,27 @@ export async function prepareClaims(
   const isCompacted = hasCompactPolicy(host.deps.topics.withId(source.id)?.settings ?? {});
   if (!isCompacted && ![...host.groups.reading(source.name)].some(isRedriving)) return;
   for (const key of ids.map(keyOf)) {
-    const row = topic.exists ? rows.get(key) : undefined;
-    if (row?.stage !== "appended" || (await rows.endingOf(key)) !== "unfinished") continue;
+    const meaning = topic.exists ? await rows.readMeaningOf(key) : undefined;
+    if (meaning?.ending !== "unfinished" || meaning.row.stage !== "appended") continue;
+    const { row } = meaning;
+    const { offset } = row;
     const log = rows.endings.logOf(row.partition);
-    if (
-      log?.isCompacted !== true ||
-      row.offset >= log.stableOffset ||
-      row.offset < log.lowestOffset
-    ) {
-      continue;
-    }
-    if (!(await host.progress.exists(log, row.offset, subject))) {
-      rows.markGone({ key, ticket: row.ticket });
-    }
+    if (log?.isCompacted !== true || offset >= log.stableOffset) continue;
+    const options = { readBytes: headReadBytes, sender: subject };
+    const chunk = await readChunk(host.progress.cache, log, offset, options);
+    // A job that is running or redriven does not need its record.
+    const needsRecord = rows.endings
+      .byGroup(row)
+      .every(
+        ({ ending }) => typeof ending === "string" && !["leased", "redriven"].includes(ending),
+      );
+    if (chunk?.recordAt(offset).kind === "gone" && needsRecord) rows.markGone(key, row);
   }
 }
 
-function isHeld(rows: JobRows, key: Uint8Array): boolean {
-  return rows.get(key) !== undefined && rows.endingOf(key) === "unfinished";
+function isHeld(rows: JobRows, key: Buffer): boolean {
+  const meaning = rows.meaningOf(key, true);
+  return !(meaning instanceof Promise) && meaning?.ending === "unfinished";
 }
 
 export function withJobId(

@@ -51,7 +51,7 @@ function fullRoom() {
   const clock = new FakeClock();
   const deps = { ...FEW_IDS, clock, observer: silentObserver, schedule: setImmediate };
   const room = new JobRoom(deps as unknown as Dependencies);
-  const topic = { source: { name: "orders" }, owner: "", exists: true };
+  const topic = { source: { id: 1, name: "orders" }, owner: "", exists: true };
   const seen = { reviews: 0, sweeps: 0 };
   const rows = {
     size: 14,
@@ -60,12 +60,16 @@ function fullRoom() {
     loaded: () => Promise.resolve(),
     account: () => undefined,
     expired: () => [],
-    reviewOldest: () => undefined,
-    sweep: () => void (seen.sweeps += 1),
-    reviewBelow: () => {
-      seen.reviews += 1;
-      clock.ms += 5;
-      return 0;
+    letters: { pending: () => undefined },
+    reviews: {
+      reviewOldest: () => true,
+      catchUp: () => Promise.resolve(),
+      sweep: () => void (seen.sweeps += 1),
+      reviewFurther: () => {
+        seen.reviews += 1;
+        clock.ms += 5;
+        return true;
+      },
     },
   } as unknown as JobRows;
   room.enter(rows, topic);

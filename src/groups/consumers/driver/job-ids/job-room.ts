@@ -8,7 +8,7 @@ import * as limits from "./limits.ts";
 
 /** The part of `DelayedTopic` that is needed here. */
 interface Topic {
-  readonly source: { readonly name: string };
+  readonly source: { readonly id: number; readonly name: string };
   readonly owner: string;
   readonly exists: boolean;
 }
@@ -25,6 +25,9 @@ export class JobRoom {
   readonly #topics = new Map<JobRows, Topic>();
   /** The topics that may have expired rows. */
   readonly #swept = new Set<JobRows>();
+  readonly #byId = new Map<number, JobRows>();
+  /** The topics that may have rows to write. */
+  readonly #unsaved = new Set<JobRows>();
   #rowCount = 0;
   #review: Promise<void> | undefined;
   #nextReviewAtMs = 0;
@@ -43,16 +46,23 @@ export class JobRoom {
 
   /** Whether `trim` needs another entry. */
   get hasWork(): boolean {
-    return this.#swept.size > 0;
+    return this.#swept.size + this.#unsaved.size > 0;
+  }
+
+  get rowsMax(): number {
+    return this.#byTopic.max;
   }
 
   enter(rows: JobRows, topic: Topic): void {
     this.#topics.set(rows, topic);
+    this.#byId.set(topic.source.id, rows);
   }
 
   leave(rows: JobRows): void {
     rows.account();
+    this.#byId.delete(this.#topics.get(rows)?.source.id ?? -1);
     this.#topics.delete(rows);
+    this.#unsaved.delete(rows);
     this.#swept.delete(rows);
   }
 
@@ -64,7 +74,7 @@ export class JobRoom {
 
   /** Throws unless the topic may have `count` more unfinished ids. */
   check(topic: Topic, rows: JobRows, count: number): void {
-    if (this.#admitsSoon(topic, rows, count)) return;
+    if (this.admitsSoon(topic, rows, count)) return;
     throw limitError(
       "job_ids",
       `a new jobId cannot be stored: the topic "${topic.source.name}" has ${rows.idCount} unfinished ids, which is its share of the ${this.#byTopic.max} that fit into the server's memory. Let its groups catch up, delete abandoned groups, or give the servers more memory`,
@@ -73,7 +83,7 @@ export class JobRoom {
 
   /** If `count` more ids do not seem to fit, searches all topics for jobs that have ended unnoticed. */
   async make(topic: Topic, rows: JobRows, count: number): Promise<void> {
-    if (this.#admitsSoon(topic, rows, count)) return;
+    if (this.admitsSoon(topic, rows, count)) return;
     if (this.#deps.clock.monotonic() < this.#nextReviewAtMs) return;
     await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
   }
@@ -83,21 +93,41 @@ export class JobRoom {
     const used = [...this.#topics.keys()].filter(({ size }) => size > 0);
     for (const rows of used) await rows.loaded().catch(failureOf);
     const usable = used.filter((rows) => this.#isUsable(rows));
-    const unfinished = usable.reduce((sum, rows) => sum + rows.unfinishedCount, 0);
+    for (const rows of usable) await rows.letters.pending()?.catch(failureOf);
+    const unfinished = usable.reduce((sum, rows) => sum + rows.reviews.openCount, 0);
     const steps = (this.#manualSteps ??= { count: 0, firstAtMs: this.#deps.clock.now() });
     steps.count += 1;
     const isFull =
       unfinished <= steps.count * limits.reviewsPerManualStep ||
       nextMs - steps.firstAtMs > limits.partlyReviewedMsMax;
     if (isFull) this.#manualSteps = undefined;
-    for (const rows of usable) rows.reviewOldest(isFull ? Infinity : limits.manualStepMissesMax);
+    for (const { reviews } of usable) {
+      if (isFull) reviews.noteAll();
+      else reviews.reviewOldest(limits.manualStepMissesMax);
+      await reviews.sort();
+    }
+  }
+
+  /** Call this after a commit, with the groups whose records it has finished. */
+  committed(groups: Iterable<{ readonly topicId: number }>): void {
+    if (this.#byId.size === 0) return;
+    for (const { topicId } of groups) {
+      const rows = this.#byId.get(topicId);
+      if (rows?.isLoaded !== true) continue;
+      void rows.letters.pending();
+      rows.reviews.reviewOvertaken();
+      if (rows.reviews.hasUnsaved) this.#unsaved.add(rows);
+    }
   }
 
   sweep(): void {
     for (const rows of this.#topics.keys()) {
-      if (rows.size === 0 || !this.#isUsable(rows)) continue;
-      rows.sweep();
+      if (!this.#isUsable(rows)) continue;
+      void rows.letters.pending();
+      if (rows.size === 0) continue;
+      rows.reviews.sweep();
       this.#swept.add(rows);
+      if (rows.reviews.hasUnsaved) this.#unsaved.add(rows);
     }
     const subject = this.#byOwner.largest;
     const usedRatio = Math.max(
@@ -107,32 +137,69 @@ export class JobRoom {
     this.#usage.report(this.#topics.size === 0 ? undefined : usedRatio, () => subject);
   }
 
-  /** Adds tombstones to the entry, for expired rows and for as many others as exceed the limit. */
+  /** Adds unsaved rows to the entry, and tombstones for expired rows and for as many others as exceed the limit. */
   trim(entry: Attachments): void {
     const { max } = this.#byTopic;
-    if (this.#swept.size === 0 && this.#rowCount <= max) return;
+    if (!this.hasWork && this.#rowCount <= max) return;
     let left = limits.removedRowsMax;
-    const remove = (tombstones: readonly Attachment[]): boolean => {
-      if (left <= 0 || tombstones.length === 0 || !entry.fit(tombstones)) return false;
-      entry.add(tombstones);
-      left -= tombstones.length;
+    const write = (attachments: readonly Attachment[]): boolean => {
+      if (left <= 0 || attachments.length === 0 || !entry.fit(attachments)) return false;
+      entry.add(attachments);
+      left -= attachments.length;
       return true;
     };
+    for (const rows of this.#unsaved) {
+      if (!this.#isUsable(rows) || this.#save(rows, entry, write)) this.#unsaved.delete(rows);
+    }
     for (const rows of this.#swept) {
-      const isDone = this.#removeExpired(rows, remove);
+      const isDone = this.#removeExpired(rows, write);
       // The rest can wait for the next sweep, unless a test expects it to be gone when its manual clock has moved.
       if (isDone || this.#deps.clock.isManual !== true) this.#swept.delete(rows);
     }
-    if (this.#rowCount > max) this.#largest(({ size }) => size)?.reviewOldest(limits.sweptRowsMin);
+    if (this.#rowCount <= max) return;
+    this.#largest(({ size }) => size)?.reviews.reviewOldest(limits.sweptRowsMin);
     while (this.#rowCount > max) {
-      const count = Math.min(this.#rowCount - max, limits.removedRowsPerStep);
-      const rows = this.#largest(({ size, idCount }) => size - idCount);
-      if (rows === undefined || !remove(rows.evicted(count))) return;
+      const excess = this.#rowCount - max;
+      const count = Math.min(excess, limits.removedRowsPerStep);
+      const isUrgent = excess > limits.removedRowsMax;
+      if (!write(this.#toEvict()?.evicted(count, isUrgent) ?? [])) return;
     }
   }
 
   admits({ source, owner }: Topic, count: number): boolean {
     return this.#byTopic.admits(source.name, count) && this.#byOwner.admits(owner, count);
+  }
+
+  /** Whether the topic may have `count` more unfinished ids, once its oldest jobs have been reviewed. */
+  admitsSoon(topic: Topic, rows: JobRows, count: number): boolean {
+    if (this.admits(topic, count)) return true;
+    if (this.#isUsable(rows)) rows.reviews.reviewOldest();
+    return this.admits(topic, count);
+  }
+
+  /** Returns false if rows remain for the next entry. */
+  #save(
+    rows: JobRows,
+    { room }: Attachments,
+    write: (rows: readonly Attachment[]) => boolean,
+  ): boolean {
+    const { reviews } = rows;
+    if (room.diskRejection("progress") === undefined) {
+      write(rows.unsaved(limits.savedRowsMax));
+    } else {
+      // These rows only help the next leader, which is not worth the last free space.
+      for (const slot of reviews.unsaved(limits.removedRowsMax)) reviews.saved(slot);
+    }
+    return !reviews.hasUnsaved;
+  }
+
+  /** The topic that gives way next. */
+  #toEvict(): JobRows | undefined {
+    let dead = 0;
+    for (const { reviews } of this.#topics.keys()) dead += reviews.deadCount;
+    const sparesDead = dead > 0 && dead <= this.rowsMax * limits.deadRowsFraction;
+    const spare = sparesDead ? this.#largest(({ reviews }) => reviews.spareCount) : undefined;
+    return spare ?? this.#largest(({ size, idCount }) => size - idCount);
   }
 
   /** Returns false if the time or the entry's room ran out first. */
@@ -145,12 +212,6 @@ export class JobRoom {
       if (!remove(tombstones)) return false;
     } while (clock.monotonic() < endMs);
     return false;
-  }
-
-  #admitsSoon(topic: Topic, rows: JobRows, count: number): boolean {
-    if (this.admits(topic, count)) return true;
-    if (this.#isUsable(rows)) rows.reviewOldest();
-    return this.admits(topic, count);
   }
 
   #isUsable(rows: JobRows): boolean {
@@ -171,9 +232,10 @@ export class JobRoom {
     for (const rows of this.#topics.keys()) {
       if (rows.idCount === 0) continue;
       await rows.loaded().catch(failureOf);
-      for (let end = rows.size; end > 0 && this.#isUsable(rows);) {
+      if (this.#isUsable(rows)) await rows.reviews.catchUp();
+      for (let pass = 0, isDone = false; !isDone && this.#isUsable(rows); pass++) {
         const startMs = clock.monotonic();
-        end = rows.reviewBelow(end, limits.reviewedRowsMax);
+        isDone = rows.reviews.reviewFurther(limits.reviewedRowsMax, pass === 0);
         busyMs += clock.monotonic() - startMs;
         await nextTurn(this.#deps);
       }

@@ -96,6 +96,10 @@ export function holdsIdAt(bytes: Uint8Array, at: number): boolean {
   return ((bytes[at + FLAGS] as number) & HOLDS_ID) !== 0;
 }
 
+export function entryIndexAt(bytes: Buffer, at: number): number {
+  return bytes.readUIntLE(at + INDEX, U48);
+}
+
 export function decodeWhereabouts(bytes: Buffer, at: number): Whereabouts {
   return {
     stage: stageAt(bytes, at),

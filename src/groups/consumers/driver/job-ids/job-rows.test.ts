@@ -5,6 +5,7 @@ import { later, send } from "../testing/delays.ts";
 import { CALLER } from "../testing/jobs.ts";
 import { KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { JobEndings } from "./job-endings.ts";
 import { encodeRow } from "./job-row.ts";
 import { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
@@ -35,25 +36,22 @@ test("news about an earlier job does not change the row of its id's next job", (
     const rows = mock.calls[0]?.this as JobRows;
     const key = keyOf("a");
     const row = rows.get(key) ?? assert.fail();
-    rows.markGone({ key, ticket: row.ticket + 1 });
+    rows.markGone(key, { ...row, ticket: row.ticket + 1 });
     const earlier = { ...row, stage: "delayed" as const };
     rows.placed(key, earlier, encodeRow(earlier));
-    assert.deepEqual([rows.get(key), rows.endingOf(key)], [row, "unfinished"]);
-    rows.markGone({ key, ticket: row.ticket });
-    assert.equal(rows.endingOf(key), "gone");
+    assert.deepEqual(rows.meaningOf(key), { row, ending: "unfinished" });
+    rows.markGone(key, row);
+    assert.deepEqual(rows.meaningOf(key), { row, ending: "gone" });
   }));
 
 test("each sweep continues where the previous one has stopped", (t) =>
   withRig(async (rig) => {
-    const length = 2 * limits.sweptRowsMin;
+    const length = 3 * limits.sweptRowsMin;
     await send(
       rig,
       Array.from({ length }, (_, at) => later("job", { jobId: `${at}` })),
     );
-    const { mock } = t.mock.method(JobRows.prototype, "reviewBelow");
+    const { mock } = t.mock.method(JobEndings.prototype, "of");
     for (let count = 0; count < 3; count++) await rig.pass(1_000);
-    assert.deepEqual(
-      mock.calls.map(({ arguments: [end] }) => end),
-      [length, length / 2, length],
-    );
+    assert.equal(new Set(mock.calls.map(({ arguments: [job] }) => job.offset)).size, length);
   }));

@@ -4,32 +4,26 @@ import { KEY_BYTES } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
 import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as driverLimits from "../limits.ts";
-import type { Ending, JobEndings } from "./job-endings.ts";
-import { decodeRow, decodeWhereabouts, holdsIdAt, stageAt } from "./job-row.ts";
+import { keepsChanging } from "../jobs/job-lookup.ts";
+import { IdMeanings } from "./id-meanings.ts";
+import type { Meaning, MeaningsOptions } from "./id-meanings.ts";
+import type { JobEndings } from "./job-endings.ts";
+import { decodeRow, encodeRow, stageAt } from "./job-row.ts";
 import type { Row } from "./job-row.ts";
-import * as limits from "./limits.ts";
 import { readBatches } from "../delays/pending-log.ts";
 import type { PendingLog, ReadOptions } from "../delays/pending-log.ts";
-import { NONE, RowTable } from "./row-table.ts";
+import type { RedrivenLetters } from "./redriven-letters.ts";
+import type { RowReviews } from "./row-reviews.ts";
+import { NONE } from "./row-table.ts";
+import type { RowTable } from "./row-table.ts";
 import { decodeForgotten, encodeForgotten } from "../delays/stored.ts";
 import type { Forgotten } from "../delays/stored.ts";
 import { ticketKeyOf } from "./tickets.ts";
 import type { JobName } from "./tickets.ts";
 
-/**
- * The lists of the table. Nothing reports the end of a job, so a list only says what the row's last *review* found.
- * `DELAYED` and `UNFINISHED` rows hold an id, and are never evicted. `FOLLOWED` rows are unfinished, but hold no id.
- */
-const DELAYED = 0;
-const UNFINISHED = 1;
-const FOLLOWED = 2;
-const ENDED = 3;
-const GONE = 4;
-
-export interface JobRowsOptions extends ReadOptions {
+export interface JobRowsOptions extends ReadOptions, Omit<MeaningsOptions, "onChange"> {
   /** The topic's pending records. Their `until` also serves waits for the rows. */
   readonly records: PendingLog;
-  readonly endings: JobEndings;
   /** Called with the changes of the number of all rows, and of those that hold an unfinished id. */
   readonly onResize: (rows: number, ids: number) => void;
 }
@@ -38,6 +32,8 @@ export interface JobRowsOptions extends ReadOptions {
 export class JobRows implements AttachmentIndex {
   readonly reader: PartitionReader;
   readonly endings: JobEndings;
+  readonly reviews: RowReviews;
+  readonly letters: RedrivenLetters;
   /** Rows may be neither looked up nor written before this is set. */
   isLoaded = false;
   forgotten: Forgotten = { createdMs: 0, index: 0 };
@@ -47,11 +43,10 @@ export class JobRows implements AttachmentIndex {
    */
   isClearing = false;
   readonly #options: JobRowsOptions;
+  readonly #meanings: IdMeanings;
   readonly #table: RowTable;
   /** The next offset to load, and afterwards the offset of the next record. */
   #next = 0;
-  /** The sweep continues below this slot. */
-  #hand = 0;
   #countedRows = 0;
   #countedIds = 0;
 
@@ -59,7 +54,10 @@ export class JobRows implements AttachmentIndex {
     this.#options = options;
     this.reader = options.reader;
     this.endings = options.endings;
-    this.#table = new RowTable(GONE + 1, options.deps.random.u32());
+    this.#meanings = new IdMeanings({ ...options, onChange: () => this.account() });
+    this.reviews = this.#meanings.reviews;
+    this.letters = this.#meanings.letters;
+    this.#table = this.reviews.table;
   }
 
   get size(): number {
@@ -68,12 +66,7 @@ export class JobRows implements AttachmentIndex {
 
   /** An upper bound for the number of unfinished ids. */
   get idCount(): number {
-    return this.#table.sizeOf(DELAYED) + this.#table.sizeOf(UNFINISHED);
-  }
-
-  /** An upper bound for the number of unfinished jobs, with or without an id, that are not delayed. */
-  get unfinishedCount(): number {
-    return this.#table.sizeOf(UNFINISHED) + this.#table.sizeOf(FOLLOWED);
+    return this.reviews.idCount;
   }
 
   /** Reads the partition. After a failure, the next call continues where this one stopped. */
@@ -95,6 +88,7 @@ export class JobRows implements AttachmentIndex {
       this.account();
     }
     this.isLoaded = true;
+    if (!this.reviews.reviewOldest()) void this.reviews.catchUp();
     records.notify();
   }
 
@@ -121,16 +115,32 @@ export class JobRows implements AttachmentIndex {
     return newest?.ticket === name.ticket ? newest : this.get(ticketKeyOf(name));
   }
 
-  /** Whether the job of an existing row has ended now. */
-  endingOf(key: Uint8Array): Ending {
-    const ending = this.#review(this.#table.find(key));
-    this.account();
-    return ending;
+  /** See `IdMeanings.of`. */
+  meaningOf(key: Buffer, isApproximate?: boolean): Meaning | Promise<void> | undefined {
+    const meaning = this.#meanings.of(key, isApproximate);
+    if (meaning !== undefined) this.account();
+    return meaning;
+  }
+
+  /** Like `meaningOf`, but does the reads. If some redriven ids do not fit into memory, it ignores their jobs. */
+  async readMeaningOf(key: Buffer): Promise<Meaning | undefined> {
+    let meaning = this.meaningOf(key);
+    for (let waits = 0; meaning instanceof Promise; waits++) {
+      if (waits === driverLimits.jobLookupPassesMax) throw keepsChanging();
+      await meaning;
+      meaning = this.meaningOf(key, this.letters.isPaused);
+    }
+    return meaning;
+  }
+
+  /** See `IdMeanings.earlierHolderOf`. */
+  earlierHolderOf(key: Buffer): Row | Promise<void> | undefined {
+    return this.letters.pending() ?? this.#meanings.earlierHolderOf(key);
   }
 
   /** Notes that the record of an id's newest job no longer exists. */
-  markGone({ key, ticket }: JobName): void {
-    if (this.get(key)?.ticket === ticket) this.#table.move(this.#table.find(key), GONE, 0);
+  markGone(key: Buffer, { ticket }: Row): void {
+    if (this.get(key)?.ticket === ticket) this.#meanings.markGone(key);
     this.account();
   }
 
@@ -145,8 +155,12 @@ export class JobRows implements AttachmentIndex {
   add(record: RecordInput): void {
     const key = record.key as Uint8Array;
     this.#next += 1;
-    if (record.value === null) this.#noteForgotten(this.get(key));
-    this.#apply(key, 0, record.value, 0);
+    if (record.value === null) {
+      this.#noteForgotten(this.get(key));
+      this.#meanings.unlink(key);
+    }
+    if ("isCopy" in record) this.reviews.saved(this.#table.find(key));
+    else this.#apply(key, 0, record.value, 0);
     this.account();
   }
 
@@ -161,59 +175,24 @@ export class JobRows implements AttachmentIndex {
     return encodeForgotten(this.forgotten);
   }
 
-  /** Reviews the oldest unfinished jobs, which are the likeliest to have ended. */
-  reviewOldest(missesMax: number = limits.reviewMissesMax): void {
-    // With a manual clock, the result must not depend on the machine's speed.
-    const isBounded = this.#options.deps.clock.isManual !== true;
-    for (const list of [UNFINISHED, FOLLOWED]) {
-      const isOver = this.#timeLimit();
-      let slot = this.#table.firstOf(list);
-      for (let left = limits.reviewedRowsMax, misses = 0; slot !== NONE; left--) {
-        const next = this.#table.after(slot);
-        if (this.#review(slot) !== "ended" && ++misses === missesMax) break;
-        if (isBounded && left % limits.reviewsPerClockRead === 1 && isOver()) break;
-        if (isBounded && left === 1) break;
-        slot = next;
-      }
-    }
-    this.account();
+  /** Returns up to `count` rows that must be written as they are in memory. */
+  unsaved(count: number): Attachment[] {
+    const { topic, partition } = this.reader;
+    return this.reviews.unsaved(count).map((slot) => {
+      const value = encodeRow(this.#table.read(slot, decodeRow));
+      const record = { key: this.#table.keyAt(slot), value, isCopy: true };
+      return { topic, partition, record, index: this, isUpkeep: true };
+    });
   }
 
-  /**
-   * Reviews up to `count` slots below `end`, and returns the lowest. Passes run downwards, so that a removal cannot move
-   * a row out of their way.
-   */
-  reviewBelow(end: number, count: number): number {
-    const isOver = this.#timeLimit();
-    let from = Math.min(end, this.size);
-    for (const last = Math.max(0, from - count); from > last && !isOver();) {
-      // Each step runs upwards, so that older jobs tend to be listed as ended, and thus evicted, first.
-      const to = from;
-      from = Math.max(last, to - limits.reviewsPerClockRead);
-      for (let slot = from; slot < to; slot++) void this.#review(slot);
-    }
-    this.account();
-    return from;
-  }
-
-  sweep(): void {
-    const count = Math.max(limits.sweptRowsMin, Math.ceil(this.size * limits.sweptRowsFraction));
-    this.reviewOldest(Math.min(count, limits.reviewMissesMax));
-    this.#hand = this.reviewBelow(this.#hand || this.size, count);
-  }
-
-  /** Returns tombstones for up to `count` jobs that are gone, or that ended a day ago. */
+  /** Returns tombstones for `RowReviews.expired`. */
   expired(count: number): Attachment[] {
-    const beforeMs = this.#options.deps.clock.now() - limits.endedRowMs;
-    const table = this.#table;
-    const isOld = (slot: number): boolean =>
-      table.listOf(slot) === GONE || table.sinceMs(slot) <= beforeMs;
-    return this.#tombstones([GONE, ENDED], count, isOld);
+    return this.reviews.expired(count).map((slot) => this.#tombstoneAt(slot));
   }
 
-  /** Returns tombstones for up to `count` rows that hold no unfinished id, least useful first. */
-  evicted(count: number): Attachment[] {
-    return this.#tombstones([GONE, ENDED, FOLLOWED], count, () => true);
+  /** Returns tombstones for `RowReviews.evicted`. */
+  evicted(count: number, isUrgent: boolean): Attachment[] {
+    return this.reviews.evicted(count, isUrgent).map((slot) => this.#tombstoneAt(slot));
   }
 
   /** Returns tombstones for all rows. */
@@ -231,49 +210,8 @@ export class JobRows implements AttachmentIndex {
     this.#countedIds = ids;
   }
 
-  /** Takes the rows from the first of `lists` that has any to remove. */
-  #tombstones(
-    lists: readonly number[],
-    count: number,
-    isDue: (slot: number) => boolean,
-  ): Attachment[] {
-    const table = this.#table;
-    const tombstones: Attachment[] = [];
-    for (const list of lists) {
-      let slot = table.firstOf(list);
-      for (let left = count; left > 0 && slot !== NONE && isDue(slot); left--) {
-        const next = table.after(slot);
-        // A reset, a redrive or a new group can have revived the job since its last review.
-        void this.#review(slot);
-        if (table.listOf(slot) >= list) tombstones.push(this.#tombstoneAt(slot));
-        slot = next;
-      }
-      if (tombstones.length > 0) break;
-    }
-    this.account();
-    return tombstones;
-  }
-
-  #timeLimit(): () => boolean {
-    const { clock } = this.#options.deps;
-    const endMs = clock.monotonic() + limits.reviewMsMax;
-    return () => clock.monotonic() >= endMs;
-  }
-
   #tombstoneAt(slot: number): Attachment {
     return this.attachment(this.#table.keyAt(slot), null);
-  }
-
-  #review(slot: number): Ending {
-    const table = this.#table;
-    if (table.listOf(slot) === GONE) return "gone";
-    const ending = this.endings.of(table.read(slot, decodeWhereabouts));
-    const list =
-      ending === "ended" ? ENDED : ending === "gone" ? GONE : table.read(slot, firstListOf);
-    if (list !== table.listOf(slot)) {
-      table.move(slot, list, Math.ceil(this.#options.deps.clock.now()));
-    }
-    return ending;
   }
 
   #noteForgotten(row: Row | undefined): void {
@@ -300,17 +238,10 @@ export class JobRows implements AttachmentIndex {
   #apply(key: Uint8Array, keyStart: number, value: Uint8Array | null, valueStart: number): void {
     const table = this.#table;
     if (value !== null) {
-      table.write(table.put(key, keyStart, firstListOf(value, valueStart)), value, valueStart);
+      this.reviews.put(key, keyStart, value, valueStart, !this.isLoaded);
       return;
     }
     const slot = table.find(key, keyStart);
     if (slot !== NONE) table.remove(slot);
   }
-}
-
-/** The list of a row whose job is not known to have ended. */
-function firstListOf(bytes: Uint8Array, at: number): number {
-  const stage = stageAt(bytes, at);
-  if (!holdsIdAt(bytes, at) || stage === "cancelled") return FOLLOWED;
-  return stage === "delayed" ? DELAYED : UNFINISHED;
 }

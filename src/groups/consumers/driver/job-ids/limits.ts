@@ -15,6 +15,14 @@ export const reviewMsMax = 10;
 export const reviewsPerClockRead = 16;
 /** A check of the oldest rows stops after this many unfinished jobs. */
 export const reviewMissesMax = 256;
+/** After a commit, a check of jobs that newer ones have overtaken stops after this many unfinished jobs. */
+export const overtakenMissesMax = 4;
+/** A job's row is written again if this fraction of all rows that fit into memory has overtaken it. */
+export const lateRowsFraction: number = 1 / 512;
+/** Dead ids outlast the ended ids of other topics, unless they take more than this fraction of the memory. */
+export const deadRowsFraction: number = 1 / 2;
+/** After dead letters could not be indexed, reviews do not try again for this long. */
+export const letterReadPauseMs = 60_000;
 /** Each sweep checks this fraction of a topic's rows, but at least `sweptRowsMin`. */
 export const sweptRowsFraction: number = 1 / 128;
 export const sweptRowsMin = 16;
@@ -23,6 +31,8 @@ export const reviewPauseFactor = 4;
 /** The most rows that one entry removes. It exceeds the number that an entry can add. */
 export const removedRowsMax = 16_384;
 export const removedRowsPerStep = 512;
+/** The most rows of a topic that one entry writes again. */
+export const savedRowsMax = 2_048;
 /** Added to the age of a retry, for its time in transit and for differences between the clocks of leaders. */
 export const retryMarginMs = 2_000;
 /** How often a call waits for a dead-letter index before it is decided. */

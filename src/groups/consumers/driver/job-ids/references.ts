@@ -18,6 +18,7 @@ export type Resolved =
       readonly partition: number;
       readonly offset: number;
       readonly receipt: string;
+      readonly keyHash: number;
     }
   | {
       readonly kind: "pending";
@@ -78,7 +79,8 @@ export class References {
     }
     if (rows === undefined) return UNKNOWN;
     const key = keyOf(jobId);
-    return byRow(topic, rows, { key, ticket: rows.get(key)?.ticket ?? 0 }, jobId, signal);
+    const ticket = (await rows.readMeaningOf(key))?.row.ticket ?? 0;
+    return byRow(topic, rows, { key, ticket }, jobId, signal);
   }
 
   /** Lists delayed jobs by due time, without schedules. `next` is empty after the last page. */
@@ -122,9 +124,9 @@ async function byRow(
   if (seen.stage === "cancelled") return CANCELLED;
   const row = seen.offset === UNPLACED ? rows.named(name) : seen;
   if (row === undefined) return UNKNOWN;
-  const { partition, offset, entry } = row;
+  const { partition, offset, keyHash, entry } = row;
   if (seen.stage === "appended") {
-    return { kind: "position", partition, offset, receipt: encodeReceipt(entry) };
+    return { kind: "position", partition, offset, keyHash, receipt: encodeReceipt(entry) };
   }
   let jobId = knownId;
   if (

@@ -33,6 +33,8 @@ interface List {
  */
 export class RowTable {
   size = 0;
+  /** A slot that its owner uses as a cursor. When that row leaves its list, this moves on to the next row. */
+  hand: number = NONE;
   readonly #words: Int32Array[] = [];
   readonly #bytes: Buffer[] = [];
   readonly #lists: readonly List[];
@@ -98,6 +100,7 @@ export class RowTable {
     this.#unchain(slot);
     const last = --this.size;
     if (slot !== last) {
+      if (this.hand === last) this.hand = slot;
       this.#unchain(last);
       for (let word = 0; word < WORDS; word++) this.#set(slot, word, this.#get(last, word));
       this.#chain(slot);
@@ -141,6 +144,14 @@ export class RowTable {
     return this.#get(slot, NEXT);
   }
 
+  /** The first `count` slots of a list. */
+  slotsOf(list: number, count: number): number[] {
+    const slots: number[] = [];
+    let slot = this.firstOf(list);
+    for (; slot !== NONE && slots.length < count; slot = this.after(slot)) slots.push(slot);
+    return slots;
+  }
+
   #link(slot: number, number: number): void {
     const list = this.#lists[number] as List;
     this.#set(slot, LIST, number);
@@ -150,6 +161,7 @@ export class RowTable {
   }
 
   #unlink(slot: number): void {
+    if (this.hand === slot) this.hand = this.after(slot);
     const list = this.#lists[this.listOf(slot)] as List;
     this.#join(list, this.#get(slot, PREVIOUS), this.#get(slot, NEXT));
     list.size -= 1;

@@ -7,6 +7,7 @@ import { decodeReceipt, describeValue, invalid, JOB_ID_HEADER, randomId } from "
 import type { EntryId, Random } from "#base";
 import { keyOf } from "../delays/stored.ts";
 import type { Pending, Terms } from "../delays/stored.ts";
+import type { Row } from "./job-row.ts";
 
 export interface JobName {
   readonly key: Uint8Array;
@@ -20,6 +21,8 @@ export interface DelayReceipt extends JobName {
 }
 
 export const TICKET_BYTES = 6;
+/** Two positions share a ticket only if their offsets differ by at least this much. */
+const POSITION_STEP = 2 ** 34;
 const JOB_PREFIX = "job-";
 const RECEIPT = /^([\da-f]{32})\.([\da-f]{1,12})(?:\.(\d{1,16})\.(.+))?$/;
 const JOB_PENDING_ID = /^job-[\da-f]{32}\.[1-9a-f][\da-f]{0,11}$/;
@@ -38,6 +41,21 @@ export function ticketKeyOf({ key, ticket }: JobName): Buffer {
   mixed.writeUIntLE(ticket, 0, TICKET_BYTES);
   for (let at = 0; at < TICKET_BYTES; at++) mixed[at] = (mixed[at] as number) ^ (key[at] as number);
   return mixed;
+}
+
+/** A dead letter tells only its job's position, so the rows that letters lead to take their ticket from that. */
+export function ticketOfPosition({ partition, offset }: Pick<Row, "partition" | "offset">): number {
+  return ((partition + 1) * POSITION_STEP + offset) % 2 ** (8 * TICKET_BYTES) || 1;
+}
+
+export function isKeyedByPosition(row: Row): boolean {
+  return row.ticket === ticketOfPosition(row);
+}
+
+/** The copy of a row that the job's dead letter leads to. */
+export function byPosition(row: Row): Row {
+  const ticket = ticketOfPosition(row);
+  return { ...row, ticket, holdsId: false, hasToken: false, wasDelayed: false };
 }
 
 export function isDelayReceipt(receipt: string): boolean {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONSUMER_ORDERS, CONSUMERS_TOPIC, hashBytes, ProglogError } from "#base";
+import { CONSUMER_ORDERS, CONSUMERS_TOPIC, ProglogError } from "#base";
 import type { JobReport } from "#base";
 import { Delays } from "../delays/delays.ts";
 import { later, released, send } from "../testing/delays.ts";
@@ -220,16 +220,9 @@ test("dead jobs are retried in any order, and have not ended until their redrive
     assert.equal(await retry(1), true);
     await rig.failOver();
     jobs = await rig.consumers.jobs();
-    const group = jobs.groupOf(KEY) ?? assert.fail();
-    const ended = () =>
-      keys.map((key, offset) =>
-        jobs.ends.hasEnded(group, 0, offset, hashBytes(bytes(key), 0, key.length)),
-      );
-    await ended()[0];
-    assert.deepEqual(ended(), [true, false, true, false]);
     assert.equal(await statesOf(rig), "finished waiting dead retrying");
     assert.deepEqual([await cancelAll(rig, 1, 2), await retry(3)], [[true, false], true]);
-    assert.deepEqual(ended(), [true, true, true, false]);
+    assert.equal(await statesOf(rig), "finished cancelled dead retrying");
     await rig.report(resultOf(await rig.leaseOne()));
     assert.equal(await statesOf(rig), "finished cancelled dead finished");
   }));

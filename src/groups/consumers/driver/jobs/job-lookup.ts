@@ -6,21 +6,13 @@
  */
 import type { JobReport, JobState, LeasedRecord } from "#base";
 import { ProglogError } from "#base";
-import {
-  headStateOf,
-  includes,
-  indexAt,
-  isCancelledIn,
-  laneKeyOf,
-  lowestOf,
-  NO_KEY,
-  settledOf,
-} from "#groups/consumers/core";
+import { headStateOf, indexAt, isCancelledIn, lowestOf, NO_KEY } from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import type { ConsumerKey, PartitionReader, ReadCaller } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import { failureOfLetter } from "../dead-letter.ts";
 import { lettersOf } from "../dead-topics.ts";
+import { laneOf, standingOf, standingOfLetter } from "../job-ids/standing.ts";
 import * as limits from "../limits.ts";
 import type { LetterIndex, LetterIndexes } from "./letter-index.ts";
 import { readChunk } from "./read-chunk.ts";
@@ -36,6 +28,8 @@ interface Tracked {
   readonly offset: number;
   /** A receipt proves that the offset had a record, rather than a transaction marker or an aborted record. */
   readonly hasReceipt?: boolean;
+  /** The hash of the key, if the job's row has told it. Unlike `content`, it outlasts the record. */
+  readonly keyHash?: number | undefined;
   /** The parts of the record that lookups need, or "gone" if it no longer exists. Undefined until it has been read. */
   content?:
     | "gone"
@@ -128,7 +122,9 @@ export class JobView {
     const found = index.find(log.partition, offset);
     if (found === "unknown") return UNKNOWN;
     if (found === "none") return this.#withoutLetter(source, job);
-    if (job.letter?.offset !== found) job.letter = { log: index.log, offset: found };
+    if (job.letter?.offset !== found) {
+      job.letter = { log: index.log, offset: found, keyHash: job.keyHash };
+    }
     return this.#findingOfLetter(source.group, index, job.letter);
   }
 
@@ -181,30 +177,28 @@ export class JobView {
   #unlessPassed(source: Source, record: Tracked): Finding | Read | undefined {
     const { log, offset, content } = record;
     const { group, lanes } = source;
-    const isGone = (): boolean => offset < log.lowestOffset || log.isErased(offset);
     const isCancelled = (): boolean => source.cancelled?.has(offset) === true;
-    if (isCancelled()) return CANCELLED;
+    let keyHash = typeof content === "object" ? content.keyHash : record.keyHash;
+    if (keyHash === undefined && this.#needsKey(source, offset) && !isCancelled()) {
+      return content === undefined ? this.#readOf(record) : UNKNOWN;
+    }
+    keyHash ??= NO_KEY;
+    const standing = standingOf(source, record, keyHash, this.#groups.waitingResults);
+    if (standing === "passed") return undefined;
+    if (standing === "cancelled") return CANCELLED;
+    if (standing === "lost") return UNKNOWN;
     if (offset >= source.cursor) {
-      if (isGone()) return UNKNOWN;
       const mayHaveEnded = (): boolean =>
         source.cursor > offset || group.isDeleted || isCancelled();
       return { state: "waiting", place: { source, offset }, mayHaveEnded };
     }
-    if (offset < this.#lowestOf(source)) return undefined;
-    let key = laneKeyOf(group, offset, NO_KEY);
-    if (group.order === "key" && !lanes.has(key)) {
-      if (content === undefined) return this.#readOf(record);
-      if (content === "gone") return UNKNOWN;
-      key = laneKeyOf(group, offset, content.keyHash);
-    }
-    const lane = lanes.get(key);
-    if (lane === undefined || lane.from > offset) return undefined;
-    if (isCancelledIn(lane, offset)) return CANCELLED;
+    const lane = laneOf(source, offset, keyHash) as Lane;
     const mayHaveEnded = (): boolean =>
-      (lanes.get(key)?.from ?? Infinity) > offset || isCancelled() || isCancelledIn(lane, offset);
-    const isLeased = offset < (lane.lease?.to ?? this.#groups.waitingResults.handledTo(lane));
+      (lanes.get(lane.key)?.from ?? Infinity) > offset ||
+      isCancelled() ||
+      isCancelledIn(lane, offset);
+    const isLeased = standing === "leased";
     const place = { source, offset, lane };
-    if (!isLeased && isGone()) return UNKNOWN;
     const progress = log.isErased(offset) ? "" : (lane.progress?.get(offset) ?? "");
     if (lane.from < offset) {
       return isLeased
@@ -215,6 +209,12 @@ export class JobView {
       !log.isErased(offset) && (source !== group.dead || this.#caller.mayReadLetters());
     const error = showsError ? lane.error : "";
     return { ...findingOfHead(lane, isLeased), error, progress, place, mayHaveEnded };
+  }
+
+  /** Whether only the record's key can tell if it is in a lane. */
+  #needsKey(source: Source, offset: number): boolean {
+    if (source.group.order !== "key" || offset >= source.cursor) return false;
+    return offset >= this.#lowestOf(source) && laneOf(source, offset, NO_KEY) === undefined;
   }
 
   #withoutLetter({ outcomes }: Source, record: Tracked): Finding | Read {
@@ -230,19 +230,18 @@ export class JobView {
 
   /** Returns undefined if the letter was redriven, and the group has passed it. */
   #unlessRedriven(group: Group, letter: Tracked): Finding | Read | undefined {
-    const { dead, choice } = group;
     const { log, offset, content } = letter;
-    if (offset < log.lowestOffset || log.isErased(offset) || content === "gone") return UNKNOWN;
-    if (content === undefined) return this.#readOf(letter);
-    const isSettled = dead.redriveTopicId === log.topicId && includes(settledOf(group), offset);
-    if (!isSettled || includes(dead.outcomes.discarded, offset)) {
-      const error = this.#caller.mayReadLetters() ? content.error : "";
-      const { attempts, keyHash } = content;
-      return { state: "dead", attempts, error, letter: { offset, keyHash } };
-    }
-    const isInRedrive = choice === undefined || includes(choice.redriven, offset);
-    if (isInRedrive) return this.#unlessPassed(dead, letter);
-    return dead.cancelled?.has(offset) === true ? CANCELLED : undefined;
+    const isGone = offset < log.lowestOffset || log.isErased(offset) || content === "gone";
+    if (!isGone && content === undefined) return this.#readOf(letter);
+    const keyHash = (typeof content === "object" ? content.keyHash : letter.keyHash) ?? NO_KEY;
+    const standing = standingOfLetter(group, letter, keyHash, this.#groups.waitingResults);
+    if (standing === "leased") return this.#unlessPassed(group.dead, letter);
+    if (isGone || typeof content !== "object" || standing === "lost") return UNKNOWN;
+    if (standing === "queued") return this.#unlessPassed(group.dead, letter);
+    if (standing === "passed") return undefined;
+    if (standing === "cancelled") return CANCELLED;
+    const error = this.#caller.mayReadLetters() ? content.error : "";
+    return { state: "dead", attempts: content.attempts, error, letter: { offset, keyHash } };
   }
 
   #findingOfLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {

@@ -66,7 +66,9 @@ export class JobReference {
     this.#resolved = found;
     if (!receipt) this.#jobId = jobId;
     if (found.kind === "pending") this.#jobId ??= found.jobId;
-    if (found.kind === "position") this.#place(found.partition, found.offset, found.receipt);
+    if (found.kind === "position") {
+      this.#place(found.partition, found.offset, found.receipt, found.keyHash);
+    }
   }
 
   look(view: JobView): Finding | Read {
@@ -96,7 +98,7 @@ export class JobReference {
     return reportOf(finding, this.#position, jobId, this.#given.receipt);
   }
 
-  #place(partition: number | undefined, offset: number, receipt: string): void {
+  #place(partition: number | undefined, offset: number, receipt: string, keyHash?: number): void {
     const { topics } = this.#host.groups.deps;
     const topic = this.#topic;
     const hasReceipt = receipt !== "";
@@ -113,7 +115,7 @@ export class JobReference {
       throw rejected(`the topic "${topic}" has several partitions: specify the job's partition`);
     }
     const log = findPartition(topics, { topic, partition: partition ?? 0 });
-    this.#job = { log, offset, hasReceipt };
+    this.#job = { log, offset, hasReceipt, keyHash };
   }
 }
 

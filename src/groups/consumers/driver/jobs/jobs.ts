@@ -18,14 +18,13 @@ import type { JobChanger } from "./job-changes.ts";
 import { jobCountsOf } from "./job-counts.ts";
 import { FinishedList } from "./finished-list.ts";
 import { detailsOf } from "./job-details.ts";
-import { GroupEndings } from "../job-ids/job-endings.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobList } from "./job-list.ts";
 import type { JobQuery } from "./job-list.ts";
 import { JobView, keepsChanging } from "./job-lookup.ts";
 import type { Finding, JobCaller, Read } from "./job-lookup.ts";
 import { JobReference } from "./job-reference.ts";
-import { LetterIndexes } from "./letter-index.ts";
+import type { LetterIndexes } from "./letter-index.ts";
 import * as jobLimits from "./limits.ts";
 
 /** A `waitFor` call that is blocked until one of its jobs may have ended. */
@@ -36,22 +35,21 @@ interface Wait {
 
 /** Reports, awaits, lists, counts, cancels and retries jobs. Results reflect everything committed before the call. */
 export class Jobs {
-  readonly ends: GroupEndings;
   readonly #groups: ActiveGroups;
   readonly #host: JobHost;
   readonly #changes: JobChanges;
   readonly #pages = new Semaphore(jobLimits.concurrentPagesMax);
-  readonly #indexes = new LetterIndexes();
+  readonly #indexes: LetterIndexes;
   readonly #watched = new Shares(limits.watchedJobsMax);
   readonly #waits = new Set<Wait>();
   #cancelCheck: (() => void) | undefined;
   #ended: ProglogError | undefined;
 
-  constructor(host: JobHost) {
+  constructor(host: JobHost, indexes: LetterIndexes) {
+    this.#indexes = indexes;
     this.#host = host;
     this.#groups = host.groups;
     this.#changes = new JobChanges(host, this.#indexes);
-    this.ends = new GroupEndings(host.groups, this.#indexes);
   }
 
   groupOf({ group, topic }: ConsumerKey): Group | undefined {

@@ -1,8 +1,9 @@
 /** Calls about the jobs of a rig's group, by a client with all permissions. */
-import type { JobState, ListedJob } from "#base";
+import type { JobState, ListedJob, ScheduleChange, ScheduleResult } from "#base";
 import type { JobChanger } from "../jobs/job-changes.ts";
 import type { JobQuery } from "../jobs/job-list.ts";
-import { KEY } from "./rig.ts";
+import { later, send } from "./delays.ts";
+import { KEY, resultOf } from "./rig.ts";
 import type { Rig } from "./rig.ts";
 
 export const CALLER: JobChanger = {
@@ -38,4 +39,28 @@ export async function listAll(
     after = page.next;
   } while (after !== "");
   return all;
+}
+
+export async function addJob(
+  rig: Rig,
+  jobId: string,
+  fields: ScheduleChange = {},
+): Promise<ScheduleResult> {
+  const [result] = await send(rig, [later("job", { jobId, ...fields })]);
+  return result as ScheduleResult;
+}
+
+/** The offset of the job that holds the id. If there is none, this adds a job with that id. */
+export async function holderOf(rig: Rig, jobId: string): Promise<number | undefined> {
+  const { duplicate, offset } = await addJob(rig, jobId);
+  return duplicate ? offset : undefined;
+}
+
+/** Rejects the group's next jobs, and waits for their dead letters. */
+export async function die(rig: Rig, count = 1, group: string = KEY.group): Promise<void> {
+  const leases = await rig.lease({ group, maxLeases: count, waitMs: 30_000 });
+  await rig.work({ group, results: leases.map((lease) => resultOf(lease, "reject")) });
+  const jobs = await rig.consumers.jobs();
+  await rig.until(() => jobs.groupOf({ ...KEY, group })?.doomed.first === undefined);
+  await rig.pass(0);
 }
