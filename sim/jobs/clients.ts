@@ -226,12 +226,9 @@ export class Clients {
       (await consumers.jobs())[method](key, reference.sent, CALLER),
     );
     this.#count(rare.ofChange(rules.resolve(this.model, reference), group, method, response));
-    // An id is resolved before the change, so a concurrent call may reuse it while its dead job is being redriven.
-    const earlier = method === "retry" ? rules.resolve(this.model, reference) : undefined;
-    const meanings = earlier ? [reference, { ...reference, serial: earlier.serial }] : [reference];
     const change = method === "cancel" ? rules.cancelled : rules.retried;
     this.#write("J3", [method, group, reference, response], (model) =>
-      meanings.flatMap((each) => rules.changed(model, group, each, change, response)),
+      rules.changed(model, group, reference, change, response),
     );
   }
 

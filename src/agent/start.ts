@@ -513,6 +513,7 @@ function startReport(
     withoutListener: (flag) => membersWithout(cluster, flag),
     reached: () => telemetry.limitLog.recent(),
     updateGroups: groups.updateMetrics,
+    blockedIds: () => groups.consumers.blockedIds(),
   });
   methods.register({ GetStatus: () => report.ownStatus() });
   return { report, peers };

@@ -35,6 +35,7 @@ export interface ServerReportDeps {
   readonly reached: () => readonly ReachedLimit[];
   /** Updates the gauges of consumer groups. */
   readonly updateGroups: () => Promise<void>;
+  readonly blockedIds?: (() => ServerFacts["blockedIds"]) | undefined;
   readonly clock?: Clock | undefined;
 }
 
@@ -106,6 +107,7 @@ export class ServerReport {
       damage: log.repairs,
       reclaim: log.retention.reclaim.outlook,
       kept,
+      blockedIds: this.#deps.blockedIds?.(),
       levels: replica.levels,
       readings,
       followers: speed.followerSpeeds(),

@@ -12,6 +12,7 @@ import {
 } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
 import type { KeptSurvey, Replica } from "#cluster/replica";
+import type { BlockedIds } from "#groups/consumers/driver";
 import type { Log, ReclaimOutlook } from "#storage/log";
 import type { AgentConfig } from "../config/settings.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -58,6 +59,8 @@ export interface ServerFacts {
   readonly reclaim: ReclaimOutlook | undefined;
   /** Set on the leader while disk space is low. `isShort` means that a voter has less than twice the reserve free. */
   readonly kept?: (KeptSurvey & { readonly isShort: boolean }) | undefined;
+  /** On the leader: the idle groups that have held job ids for a long time. */
+  readonly blockedIds?: readonly BlockedIds[] | undefined;
   readonly levels?: Pick<Replica["levels"], "rejection" | "wanted">;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
   /** The measurements that slow followers have sent, keyed by name. */
@@ -114,6 +117,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
           ...fetchWarnings(status, facts),
           ...archiveWarnings(status, facts, views),
           ...clientWarnings(facts, views),
+          ...jobIdWarnings(facts),
         ]
       : []),
   ];
@@ -747,6 +751,20 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   }
 }
 
+function* jobIdWarnings({ blockedIds = [] }: ServerFacts): Warnings {
+  const samples = blockedIds.map(({ group, topic, heldMs }) => ({
+    labels: { group: group.slice(0, baseLimits.topicNameCharsMax), topic },
+    value: heldMs,
+  }));
+  const worst = worstGroup(samples, 0);
+  if (worst === undefined) return;
+  yield warning(
+    "job-ids-blocked",
+    `The idle group ${worst.group} has held job ids in ${worst.topic} for ${duration(worst.value)}, so new jobs with these ids are dropped as duplicates.${worst.others}`,
+    "Start or resume the group's consumers. If it is abandoned, remove it with proglog group delete.",
+  );
+}
+
 type Samples = ReturnType<ServerFacts["readings"]["series"]>;
 type Labels = Samples[number]["labels"];
 
@@ -758,7 +776,7 @@ function byGroup(samples: Samples): (labels: Labels) => number {
 }
 
 /** The group with the largest value above `limit`. `others` is a sentence to append if more groups exceed the limit. */
-function worstGroup(samples: Samples, limit: number) {
+function worstGroup(samples: readonly Pick<Samples[number], "labels" | "value">[], limit: number) {
   const above = samples.filter(({ value }) => value > limit);
   const [worst, next] = above.sort((a, b) => b.value - a.value);
   if (worst === undefined) return undefined;

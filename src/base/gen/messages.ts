@@ -1051,7 +1051,7 @@ export interface GetJobStateRequest {
   readonly offset?: number | undefined;
   /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
   readonly receipt?: string | undefined;
-  /** Instead of an offset and a receipt: the newest job with this id. */
+  /** Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest. */
   readonly jobId?: string | undefined;
 }
 
@@ -1124,7 +1124,7 @@ export interface JobPosition {
   readonly offset?: number | undefined;
   /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
   readonly receipt?: string | undefined;
-  /** Instead of an offset and a receipt: the newest job with this id. */
+  /** Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest. */
   readonly jobId?: string | undefined;
 }
 
@@ -1153,7 +1153,7 @@ export interface CancelJobRequest {
   readonly offset?: number | undefined;
   /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
   readonly receipt?: string | undefined;
-  /** Instead of an offset and a receipt: the newest job with this id. */
+  /** Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest. */
   readonly jobId?: string | undefined;
 }
 
@@ -1171,7 +1171,7 @@ export interface RetryJobRequest {
   readonly offset?: number | undefined;
   /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
   readonly receipt?: string | undefined;
-  /** Instead of an offset and a receipt: the newest job with this id. */
+  /** Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest. */
   readonly jobId?: string | undefined;
 }
 
@@ -1514,7 +1514,7 @@ export interface ScheduleChange {
   readonly dedupeMs?: number | undefined;
   /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. Over gRPC, servers up to version 0.4.0 ignore it. They reject the change if you also append ";skip" to `cron`. */
   readonly overlap?: string | undefined;
-  /** The change is dropped while the newest job with this id is delayed, or some group has not ended it. It excludes `id` and `cron`. Over gRPC, servers up to version 0.7.0 ignore it. They reject the change if you also set `cron` to ";job". */
+  /** The change is dropped while a job with this id is delayed, or some group has not ended it. It excludes `id` and `cron`. Over gRPC, servers up to version 0.7.0 ignore it. They reject the change if you also set `cron` to ";job". */
   readonly jobId?: string | undefined;
   /** A random string that makes a change with `job_id` safe to retry. A change with the same `job_id` and token returns the job that the first one added, even if that job has ended. */
   readonly callToken?: string | undefined;
@@ -1663,6 +1663,8 @@ export interface ScheduleResult {
   readonly partition?: number;
   /** Distinguishes the topic from earlier ones with the same name. Set with `offset`. */
   readonly topicEpoch?: number;
+  /** For a duplicate by `job_id` whose job some group has ended: a group that has not, and that therefore holds the id. Empty if the caller may not list that group. */
+  readonly heldBy?: string;
 }
 
 /** The request and the response of each method. */

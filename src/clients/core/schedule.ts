@@ -56,6 +56,11 @@ export interface ScheduleAnswer {
   readonly at: Date;
   /** True if the record was dropped because of its `dedupeId` or `jobId`. The result then describes the original. */
   readonly duplicate: boolean;
+  /**
+   * For a duplicate by `jobId` whose job some group has ended: a group that has not, and that therefore holds the id.
+   * If that group is abandoned, delete it. Absent if the client may not list the group.
+   */
+  readonly heldBy?: string;
   /** Absent for a schedule, and below feature level 8. */
   readonly receipt?: string;
   /** The expression of a schedule. */
@@ -238,7 +243,8 @@ export function scheduleAnswerOf(result: ScheduleResult, { cron }: ScheduleChang
   const at = new Date(result.atMs);
   if (cron !== undefined) return { id, at, duplicate, cron };
   if (offset !== undefined) {
-    return { id, at, duplicate, partition, offset, term, timestampMs, receipt };
+    const answer = { id, at, duplicate, partition, offset, term, timestampMs, receipt };
+    return result.heldBy ? { ...answer, heldBy: result.heldBy } : answer;
   }
   return receipt === "" ? { id, at, duplicate } : { id, at, duplicate, receipt };
 }

@@ -13,7 +13,8 @@ export interface JobPosition {
 
 /**
  * A result of `produce()`, an item of `jobs()`, or `{ jobId }`. A result means its own job, even after its id is
- * reused, and can be stored as JSON. `{ jobId }` means the newest job with that id. A schedule is not a job.
+ * reused, and can be stored as JSON. `{ jobId }` means the newest unfinished job with that id, or else the newest.
+ * A schedule is not a job.
  */
 export interface JobReference {
   readonly jobId?: string | number | null | undefined;

@@ -42,6 +42,7 @@ import { queryOf } from "./delays/listing.ts";
 import { isDelayedJobId } from "./delays/pending-names.ts";
 import { keyOf } from "./delays/stored.ts";
 import { jobIdOf } from "./job-ids/tickets.ts";
+import type { BlockedIds } from "./job-ids/id-holders.ts";
 import { allowLargeRecords, awaitsLargeRecords, hasLargeOutput } from "./large-records.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import { Leadership, notLeader } from "./leadership.ts";
@@ -76,6 +77,7 @@ export class Consumers implements ConsumerControl, WorkControl {
   constructor(options: ConsumersOptions) {
     this.#deps = {
       ...options,
+      mayListGroup: options.mayListGroup ?? (() => false),
       onRest: options.onRest ?? (() => undefined),
       onScheduledAt: options.onScheduledAt ?? (() => undefined),
       pinning: options.pinning ?? ((_topic, change) => change()),
@@ -306,6 +308,11 @@ export class Consumers implements ConsumerControl, WorkControl {
   /** For a test server: drops leases, retries and delayed records, and ends all `dedupeId` deduplication windows. */
   async clear(): Promise<void> {
     await clearWork((await this.#state.loaded()).leadership);
+  }
+
+  /** The idle groups that have held job ids for a long time. Empty unless this server is the leader. */
+  blockedIds(): BlockedIds[] {
+    return this.#current?.leadership.delays.topics.jobRoom.blockedIds() ?? [];
   }
 
   /** Looks for ended jobs, because a test server is about to move its clock to `nextMs`. */

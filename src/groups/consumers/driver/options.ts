@@ -45,6 +45,11 @@ export interface KafkaGroups {
     of: { readonly topicId: number; readonly partition: number },
     offset: number,
   ): string | undefined;
+  /** The Kafka groups that have committed an offset in the partition. */
+  committedIn?(of: {
+    readonly topicId: number;
+    readonly partition: number;
+  }): readonly { readonly name: string; readonly offset: number; readonly hasMembers: boolean }[];
 }
 
 export interface ConsumersOptions {
@@ -55,6 +60,10 @@ export interface ConsumersOptions {
   readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
   /** Whether the ACL lets a subject produce to a topic. */
   readonly mayProduce: (subject: string, topic: string) => boolean;
+  /** Whether the ACL lets a subject see a group of a topic in the list of groups. The default denies that. */
+  readonly mayListGroup?:
+    | ((subject: string, topic: string, group: { name: string; isKafka: boolean }) => boolean)
+    | undefined;
   /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   /**

@@ -151,6 +151,10 @@ export class GroupTable {
     return this.#rows.get(groupId)?.modern;
   }
 
+  hasMembers(groupId: string): boolean {
+    return this.#rows.get(groupId)?.hasMembers === true;
+  }
+
   /** The protocol type of a group, without the cost of reading its members. */
   protocolType(groupId: string): string | undefined {
     const row = this.#rows.get(groupId);

@@ -93,6 +93,19 @@ export class GroupService {
     return undefined;
   }
 
+  /** The groups that `behind` considers, with their committed offsets in the partition. */
+  committedIn(of: {
+    readonly topicId: number;
+    readonly partition: number;
+  }): { name: string; offset: number; hasMembers: boolean }[] {
+    const table = this.#running?.table;
+    if (table === undefined) return [];
+    return [...table.groupIdsIn(of.topicId)].flatMap((name) => {
+      const offset = table.offset(name, of)?.offset ?? -1;
+      return offset < 0 ? [] : { name, offset, hasMembers: table.hasMembers(name) };
+    });
+  }
+
   /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */
   async rewrite(): Promise<boolean> {
     try {

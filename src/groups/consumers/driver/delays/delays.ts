@@ -20,6 +20,8 @@
  *
  *     job-plans.ts        decides about a `jobId`, and computes the rows that say where a job is
  *     job-rows.ts         keeps a topic's rows in memory; `job-room.ts` shares that memory among topics
+ *     id-meanings.ts      decides which job an id means, and whether that job holds it
+ *     row-reviews.ts      notices ended jobs, and orders their rows for eviction
  *     references.ts       finds a job by its id or receipt
  */
 import {
@@ -628,9 +630,10 @@ function checkRoom(room: Room, { topic, isUpkeep }: Decision, { attachments }: P
 }
 
 function located(result: PlannedResult): PlannedResult {
-  const { id, atMs, duplicate, markerOffset, locate } = result;
+  const { id, atMs, duplicate, heldBy, markerOffset, locate } = result;
   if (result.isJobId === true) return result;
   if (markerOffset !== undefined) return { id, atMs, duplicate, markerOffset };
+  if (heldBy !== undefined) return { id, atMs, duplicate, heldBy, ...locate?.() };
   return Object.assign({ id, atMs, duplicate }, locate?.());
 }
 

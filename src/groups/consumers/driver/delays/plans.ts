@@ -80,7 +80,7 @@ export function planChanges(
   const firsts = new Map<string, PlannedResult>();
   let newIds = 0;
   const planUnlessHeld = (change: ScheduleChange, claim: Claim | undefined): PlannedResult => {
-    const holder = claim?.holder();
+    const holder = claim?.holder(call?.subject);
     if (holder !== undefined) return holder;
     if (call?.firstAttemptMs !== undefined) claim?.checkRetry(call.firstAttemptMs);
     if (claim !== undefined) newIds += 1;

@@ -136,7 +136,7 @@ export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
 }
 
 /** The fields of a result that identify its job. */
-export type Located = Omit<ScheduleResult, "id" | "atMs" | "duplicate">;
+export type Located = Omit<ScheduleResult, "id" | "atMs" | "duplicate" | "heldBy">;
 
 /** The result of the first call with a `dedupeId`. It is stored so that duplicate calls get the same response. */
 export type Marker = readonly [atMs: number, generatedId: string, job?: Located];

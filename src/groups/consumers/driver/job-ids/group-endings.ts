@@ -77,6 +77,12 @@ export class GroupEndings {
     return wanted.every(({ group, log, end }) => this.#indexes.of(group, log).end >= end);
   }
 
+  isIdle(group: Group): boolean {
+    const { groups } = this.#host;
+    const workers = groups.peek(group)?.workers.size ?? 0;
+    return group.isPaused || group.leaseCount + groups.pollCountOf(group) + workers === 0;
+  }
+
   #load(index: LetterIndex, end: number, subject: string): Promise<void> {
     const load = this.#indexes
       .extend(index, end, this.#host.groups.cache, { subject })

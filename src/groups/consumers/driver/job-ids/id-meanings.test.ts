@@ -187,3 +187,14 @@ test("a redriven job keeps its id after compaction has removed its record", () =
     await retry(rig, { jobId: "a" });
     assert.equal(await holderOf(rig, "a"), 0);
   }));
+
+test("a retry by id leaves a dead job alone if its id is reused during the call", (t) =>
+  withRig(async (rig) => {
+    await rig.failOver({ pinning: (_, change) => reuse().then(change) });
+    const reuse = t.mock.fn((): Promise<unknown> => Promise.resolve());
+    await addJob(rig, "a");
+    await die(rig);
+    reuse.mock.mockImplementation(() => addJob(rig, "a"));
+    assert.equal(await (await rig.consumers.jobs()).retry(KEY, { jobId: "a" }, CALLER), false);
+    assert.deepEqual([await meaningOf(rig, "a"), rig.summary.deadRecords], ["waiting 1", 1]);
+  }));

@@ -10,7 +10,7 @@ import type { Whereabouts } from "./job-row.ts";
 
 /** What job ids need to know about consumer groups and their records. */
 export interface JobProgress {
-  readonly ends: Pick<GroupEndings, "of" | "readLetters">;
+  readonly ends: Pick<GroupEndings, "of" | "readLetters" | "isIdle">;
   readonly cache: RecordCache;
 }
 
@@ -22,6 +22,15 @@ export interface EndingsHost {
 
 /** The row of a job that is `gone` must be removed. For `dead`, `unsure` and promises, see `GroupEndings`. */
 export type Ending = "unfinished" | "dead" | "ended" | "unsure" | "gone" | Promise<void>;
+
+/** A worker group or a Kafka group, in relation to one job. */
+export interface Reader {
+  readonly name: string;
+  readonly isKafka: boolean;
+  readonly hasEnded: boolean;
+  /** Whether the group is paused, or has no consumers. */
+  readonly isIdle: boolean;
+}
 
 export class JobEndings {
   readonly #host: EndingsHost;
@@ -80,12 +89,29 @@ export class JobEndings {
       .map((group) => ({ group, ending: progress.ends.of(group, { log, offset }, keyHash) }));
   }
 
+  /** The groups that `of` asks about an appended job, except those whose dead letters must be read first. */
+  readersOf(job: Whereabouts): Reader[] {
+    const { deps, progress } = this.#host;
+    const readers: Reader[] = [];
+    for (const { group, ending } of this.byGroup(job)) {
+      if (typeof ending !== "string") continue;
+      const isIdle = progress.ends.isIdle(group);
+      readers.push({ name: group.name, isKafka: false, hasEnded: !isUnfinished(ending), isIdle });
+    }
+    const log = job.stage === "appended" ? this.logOf(job.partition) : undefined;
+    if (log === undefined || job.offset < log.lowestOffset) return readers;
+    for (const { name, offset, hasMembers } of deps.kafkaGroups.committedIn?.(log) ?? []) {
+      readers.push({ name, isKafka: true, hasEnded: offset > job.offset, isIdle: !hasMembers });
+    }
+    return readers;
+  }
+
   /** See `GroupEndings.readLetters`. */
   readLetters(): Promise<boolean> {
     return this.#host.progress.ends.readLetters(this.#topic);
   }
 }
 
-export function isUnfinished(ending: GroupEnding): ending is "queued" | "leased" | "redriven" {
+function isUnfinished(ending: GroupEnding): ending is "queued" | "leased" | "redriven" {
   return ending === "queued" || ending === "leased" || ending === "redriven";
 }

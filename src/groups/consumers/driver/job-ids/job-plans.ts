@@ -10,6 +10,7 @@ import type { Attachment, Placement } from "../attachments.ts";
 import type { DelayedTopic } from "../delays/delayed-topic.ts";
 import { readChunk } from "../jobs/read-chunk.ts";
 import { headReadBytes } from "../limits.ts";
+import { otherHoldersOf } from "./id-holders.ts";
 import type { Meaning } from "./id-meanings.ts";
 import { encodeRow, newRow, UNPLACED } from "./job-row.ts";
 import type { Row } from "./job-row.ts";
@@ -73,8 +74,8 @@ export class Claim implements JobName {
     return row && this.#resultOf(row, false);
   }
 
-  /** The unfinished job that has the id. */
-  holder(): PlannedResult | undefined {
+  /** The unfinished job that has the id. `subject` is the client that gets the result, if any does. */
+  holder(subject: string | undefined): PlannedResult | undefined {
     const drafted = this.#draft.get(this.#draftKey);
     if (drafted !== undefined && drafted.stage !== "cancelled") {
       return this.#resultOf(drafted, true);
@@ -92,10 +93,10 @@ export class Claim implements JobName {
       // This call cancels the newest job, but an earlier one may still hold the id.
       const earlier = rows.earlierHolderOf(this.key);
       if (earlier instanceof Promise) throw new Undecided(earlier);
-      return earlier && this.#resultOf(earlier, true);
+      return earlier && this.#duplicateOf(earlier, subject);
     }
     this.#newestEnding = meaning?.ending;
-    return meaning?.ending === "unfinished" ? this.#resultOf(meaning.row, true) : undefined;
+    return meaning?.ending === "unfinished" ? this.#duplicateOf(meaning.row, subject) : undefined;
   }
 
   /** Throws if an attempt since `firstAttemptMs` may have added a job whose row has been removed. */
@@ -135,6 +136,16 @@ export class Claim implements JobName {
     into.push(...withRow(rows, key, row, stored));
     this.#draft.set(this.#draftKey, row);
     return this.#resultOf(row, false);
+  }
+
+  #duplicateOf(row: Row, subject: string | undefined): PlannedResult {
+    const { host, source } = this.#topic;
+    const result = this.#resultOf(row, true);
+    if (subject === undefined) return result;
+    const holder = otherHoldersOf(this.#rows, row).find((group) =>
+      host.deps.mayListGroup(subject, source.name, group),
+    );
+    return holder === undefined ? result : { ...result, heldBy: holder.name };
   }
 
   #resultOf(row: Row, duplicate: boolean): PlannedResult {

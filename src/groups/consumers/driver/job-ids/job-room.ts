@@ -3,6 +3,7 @@ import { memoryPlan } from "#memory";
 import { failureOf } from "#server/service";
 import type { Attachment, Attachments } from "../attachments.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
+import { type BlockedIds, blockedIdsIn } from "./id-holders.ts";
 import type { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
 
@@ -118,6 +119,13 @@ export class JobRoom {
       rows.reviews.reviewOvertaken();
       if (rows.reviews.hasUnsaved) this.#unsaved.add(rows);
     }
+  }
+
+  blockedIds(): BlockedIds[] {
+    const nowMs = this.#deps.clock.now();
+    return [...this.#topics].flatMap(([rows, { source }]) =>
+      this.#isUsable(rows) ? blockedIdsIn(rows, source.name, nowMs) : [],
+    );
   }
 
   sweep(): void {

@@ -33,6 +33,9 @@ export const removedRowsMax = 16_384;
 export const removedRowsPerStep = 512;
 /** The most rows of a topic that one entry writes again. */
 export const savedRowsMax = 2_048;
+/** The status warns about an idle group that holds the id of a job of this age, among so many of a topic's oldest. */
+export const blockedIdWarningMs: number = 24 * 3_600_000;
+export const blockedRowsCheckedMax = 16;
 /** Added to the age of a retry, for its time in transit and for differences between the clocks of leaders. */
 export const retryMarginMs = 2_000;
 /** How often a call waits for a dead-letter index before it is decided. */

@@ -19,6 +19,8 @@ export type Resolved =
       readonly offset: number;
       readonly receipt: string;
       readonly keyHash: number;
+      /** Set if the job was found by its id. Checks whether the id may mean another job by now. */
+      readonly isOutdated?: () => boolean;
     }
   | {
       readonly kind: "pending";
@@ -80,7 +82,12 @@ export class References {
     if (rows === undefined) return UNKNOWN;
     const key = keyOf(jobId);
     const ticket = (await rows.readMeaningOf(key))?.row.ticket ?? 0;
-    return byRow(topic, rows, { key, ticket }, jobId, signal);
+    const found = await byRow(topic, rows, { key, ticket }, jobId, signal);
+    const isOutdated = (): boolean => {
+      const meaning = topic.exists ? rows.meaningOf(key, rows.letters.isPaused) : undefined;
+      return meaning instanceof Promise || (meaning?.row.ticket ?? ticket) !== ticket;
+    };
+    return found.kind === "position" ? { ...found, isOutdated } : found;
   }
 
   /** Lists delayed jobs by due time, without schedules. `next` is empty after the last page. */

@@ -16,7 +16,7 @@ interface Position {
   readonly offset: number;
 }
 
-/** Follows one job during a call, from its delay to its record. It stays with that job even if its id is reused. */
+/** Follows one job during a call, from its delay to its record. Until `pin`, an id follows to the job that it means. */
 export class JobReference {
   readonly #host: JobHost;
   readonly #topic: string;
@@ -26,6 +26,7 @@ export class JobReference {
   #position: Position | undefined;
   #job: Job | "lost" | undefined;
   #jobId: string | undefined;
+  #isPinned = false;
 
   constructor(host: JobHost, topic: string, given: JobPosition, caller: ReadCaller) {
     this.#host = host;
@@ -64,6 +65,7 @@ export class JobReference {
     const asked = receipt ? { receipt } : { jobId };
     const found = await references.resolve(this.#topic, asked, this.#caller);
     this.#resolved = found;
+    this.#job = this.#position = undefined;
     if (!receipt) this.#jobId = jobId;
     if (found.kind === "pending") this.#jobId ??= found.jobId;
     if (found.kind === "position") {
@@ -71,9 +73,17 @@ export class JobReference {
     }
   }
 
+  /** Stays with the job that was found last, even if its id is reused. */
+  pin(): void {
+    this.#isPinned = true;
+  }
+
   look(view: JobView): Finding | Read {
-    if (this.#job !== undefined) return view.look(this.#job);
     const found = this.#resolved;
+    if (!this.#isPinned && found?.kind === "position" && found.isOutdated?.() === true) {
+      return () => this.resolve();
+    }
+    if (this.#job !== undefined) return view.look(this.#job);
     if (found?.kind !== "pending") {
       return { state: found?.kind === "cancelled" ? "cancelled" : "unknown" };
     }

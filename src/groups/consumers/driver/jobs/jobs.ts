@@ -129,6 +129,7 @@ export class Jobs {
       const jobs = positions.map((each) => new JobReference(this.#host, key.topic, each, caller));
       for (;;) {
         const findings = await this.#find(key, jobs, caller);
+        for (const job of jobs) job.pin();
         const ended: JobReport[] = [];
         const mayHaveIds = this.#mayHaveIds(key);
         for (const [index, finding] of findings.entries()) {

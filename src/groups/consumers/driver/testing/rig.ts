@@ -55,6 +55,7 @@ export class Rig {
         this.replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
       changeTopic: (change) => this.replica.appends.changeTopic({ ...change, isOfServer: true }),
       mayProduce: () => true,
+      mayListGroup: () => true,
       onLeaderChange: (listener) => this.replica.onChange(listener),
       isKafkaGroup: () => Promise.resolve(false),
       clock: this.clock,

@@ -3814,7 +3814,7 @@ export type GetJobStateRequest = Message<"cluster.v1.GetJobStateRequest"> & {
   receipt?: string | undefined;
 
   /**
-   * Instead of an offset and a receipt: the newest job with this id.
+   * Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest.
    *
    * @generated from field: optional string job_id = 5;
    */
@@ -3900,7 +3900,7 @@ export type JobPosition = Message<"cluster.v1.JobPosition"> & {
   receipt?: string | undefined;
 
   /**
-   * Instead of an offset and a receipt: the newest job with this id.
+   * Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest.
    *
    * @generated from field: optional string job_id = 4;
    */
@@ -4192,7 +4192,7 @@ export type CancelJobRequest = Message<"cluster.v1.CancelJobRequest"> & {
   receipt?: string | undefined;
 
   /**
-   * Instead of an offset and a receipt: the newest job with this id.
+   * Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest.
    *
    * @generated from field: optional string job_id = 5;
    */
@@ -4245,7 +4245,7 @@ export type RetryJobRequest = Message<"cluster.v1.RetryJobRequest"> & {
   receipt?: string | undefined;
 
   /**
-   * Instead of an offset and a receipt: the newest job with this id.
+   * Instead of an offset and a receipt: the newest unfinished job with this id, or else the newest.
    *
    * @generated from field: optional string job_id = 5;
    */
