@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
 import { ALL_PARTITIONS, textPrefix } from "#base";
-import type { Job, ListedState } from "#clients/node";
+import type { Job, ListableState } from "#clients/node";
 import { connectTo, wholeNumber } from "../client-options.ts";
 import {
   addJobCommand,
@@ -31,7 +31,7 @@ const TABLE_ROWS_MAX = 1_000;
 const CELL_BYTES_MAX = 60;
 
 interface ListOptions extends JobOptions {
-  readonly state: ListedState;
+  readonly state: ListableState;
   readonly search?: string;
   readonly limit?: number;
 }
@@ -53,7 +53,7 @@ export function define(command: Command, run: Run): void {
   )
     .addOption(
       new Option("--state <state>", "state of the jobs; waiting includes delayed ones")
-        .choices(["waiting", "active", "retrying", "dead"])
+        .choices(["waiting", "active", "retrying", "dead", "finished"])
         .default("waiting"),
     )
     .option("--search <text>", "only jobs whose id, key or value contains this text, ignoring case")
@@ -95,7 +95,7 @@ function rowOf({
   nextAttemptAt,
   record,
   error = "",
-}: Job): string[] {
+}: Job<ListableState>): string[] {
   const facts = [jobId, partition, offset, attempts, nextAttemptAt?.toISOString()];
   const texts = [record.keyText(), record.text(), error.split("\n", 1).join()];
   return [...facts.map((fact) => String(fact ?? "-")), ...texts.map(cellOf)];

@@ -98,3 +98,22 @@ test("delayed and queued jobs are listed apart, and neither list reads the other
     await valuesOf("queued");
     assert.equal(mock.callCount(), 0);
   }));
+
+test("a postponed job is queued once it is due, as the counts say", () =>
+  withRig(async (rig) => {
+    const jobs = await rig.consumers.jobs();
+    const sizes = async () => {
+      const { delayed, waiting } = await jobs.counts(KEY, CALLER);
+      const lists = ["delayed", "queued"].map((only) => listAll(rig, "waiting", { only }));
+      assert.deepEqual(
+        (await Promise.all(lists)).map(({ length }) => length),
+        [delayed, waiting],
+      );
+      return [delayed, waiting];
+    };
+    await rig.produce(["a"]);
+    await rig.report(resultOf(await rig.leaseOne(), "release", { delayMs: 1_000 }));
+    assert.deepEqual(await sizes(), [1, 0]);
+    await rig.pass(1_001);
+    assert.deepEqual(await sizes(), [0, 1]);
+  }));

@@ -14,7 +14,7 @@ import { jobOfLetter, originOfLetter } from "../dead-letter.ts";
 import { chunkBytesMax, chunkBytesMin, headReadBytes } from "../limits.ts";
 import { lettersOf } from "../dead-topics.ts";
 import type { JobHost } from "./job-host.ts";
-import { contentOf, JobView, stateOfHead } from "./job-lookup.ts";
+import { contentOf, findingOfHead, JobView } from "./job-lookup.ts";
 import type { Finding, JobCaller } from "./job-lookup.ts";
 import { jobIdIn, reportOf } from "./job-reference.ts";
 import type { LetterIndexes } from "./letter-index.ts";
@@ -218,7 +218,7 @@ function isWanted(
 /** A range, possibly empty, that includes all of the lane's records in a state. */
 function spanOf(lane: Lane, query: JobQuery): GroupRange {
   const { from, later, source, known, count } = lane;
-  const hasState = isWanted(query, { state: stateOfHead(lane), nextAttemptAtMs: lane.notBeforeMs });
+  const hasState = isWanted(query, findingOfHead(lane, false));
   if (query.only === "delayed") return { from, to: hasState ? from + 1 : from };
   if (query.state !== "waiting") {
     return { from, to: hasState ? Math.max(from + 1, lane.leasedTo) : from };

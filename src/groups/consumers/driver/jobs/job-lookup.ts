@@ -287,15 +287,21 @@ export class JobView {
   }
 }
 
-export function stateOfHead(lane: Lane): JobState {
+function stateOfHead(lane: Lane): JobState {
   const state = headStateOf(lane);
   return state === "delayed" ? "waiting" : state;
 }
 
-function findingOfHead(lane: Lane, isLeased: boolean): Finding {
+export function findingOfHead(lane: Lane, isLeased: boolean): Finding {
   const state = stateOfHead(lane);
   const attempts = lane.failures + lane.expiries + (isLeased ? 1 : 0);
-  return { state, attempts, nextAttemptAtMs: state === "active" ? 0 : lane.notBeforeMs };
+  // A postponed job that is due is queued like any other. Clients tell the two kinds apart by this time.
+  const isQueued = headStateOf(lane) === "waiting";
+  return {
+    state,
+    attempts,
+    nextAttemptAtMs: state === "active" || isQueued ? 0 : lane.notBeforeMs,
+  };
 }
 
 export function contentOf({ headers }: LeasedRecord, keyHash: number): Tracked["content"] {
