@@ -59,6 +59,12 @@ async function uses(
   priority satisfies "high" | "normal" | "low" | undefined;
   await whole.reschedule({ jobId }, { delayMs: 0 });
   await web.cancel(delayed);
+  // @ts-expect-error The record needs the option.
+  void (await topic.jobState("g", delayed)).record;
+  const found = await whole.jobState("g", { offset: 0 }, { record: jobId === undefined });
+  found.record?.text() satisfies string | undefined;
+  const dead = await web.jobState("g", { jobId }, { record: true });
+  if (dead.state === "dead") [dead.letterOffset, dead.record?.key] satisfies [number, unknown];
   // @ts-expect-error An id must be passed as { jobId }.
   await topic.cancelJob("g", "a");
 }
@@ -75,18 +81,3 @@ async function annotates(topic: Topic): Promise<void> {
 }
 
 test("the annotations in the upgrade notes restore the types of 0.8.0", () => assert.ok(annotates));
-
-function stubs(ids: string[], topic: Topic): Pick<Topic, "cancel" | "tryCancel" | "jobs"> {
-  const counts = { waiting: 0, active: 0, retrying: 0, dead: 0 };
-  const first: Parameters<Topic["reschedule"]>[0] = "a";
-  return {
-    cancel: (id) => Promise.resolve(void ids.push(id, first)),
-    tryCancel: (id, options) => topic.tryCancel(id.trim(), options),
-    jobs: (group, options) => {
-      counts[options.state] += 1;
-      return topic.jobs(group, options);
-    },
-  };
-}
-
-test("stubs see only the ids and the states of 0.8.0", () => assert.ok(stubs));

@@ -79,9 +79,9 @@ export interface WaitForJobOptions extends SignalOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-export interface JobStateOptions extends SignalOptions {
+export interface JobStateOptions<WithRecord extends boolean = boolean> extends SignalOptions {
   /** Adds the job's `record` and `priority` to the result. A read quota applies to such a call. */
-  readonly record?: boolean | undefined;
+  readonly record?: WithRecord | undefined;
 }
 
 /** What `jobState` adds with the option `record`. */

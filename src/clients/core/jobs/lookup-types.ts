@@ -7,11 +7,15 @@
  * program expects. `In` and `Out` select the sides of `ByUse` for the argument and the result. They are separate,
  * because a call whose result a stub returns infers the stub's `Out`, but must still accept any reference.
  *
+ * `WithRecord` is the type of the option `record`. `waitForJob` lacks that option, but has the type parameter, because
+ * a union of the two methods can be called only if their type parameters are identical.
+ *
  * `In` also hides from stubs that `jobs` and the calls about pending records take more than they did in 0.8.0.
  *
  * Extend these methods with optional options and fields. An overload breaks forwarding stubs and calls on unions.
  */
 import type {
+  JobContents,
   JobInfo,
   JobPosition,
   JobReference,
@@ -51,12 +55,18 @@ export type StateArgument<In extends string> = ByUse<ListableState, ListedState>
  * {@link JobStatus}, unless you declare it as a `JobInfo`. A stub may return any `JobStatus`.
  */
 export type JobLookup<Given, Declared, Out extends string, Extra = unknown> =
-  | (JobInfo & Extra)
+  | (JobInfo & JobContents<never>)
   | ByUse<
       ([Declared] extends [JobInfo | null | undefined] ? JobInfo : StatusFor<Given>) & Extra,
-      JobStatus & Extra
+      JobStatus
     >[Lowercase<Out>]
   | Inferring<Declared, never>;
+
+/** {@link JobContents} if the option `record` may be true. Other calls and stubs keep the result type of 0.8.0. */
+export type ContentsFor<WithRecord, R, Out extends string> = ByUse<
+  true extends WithRecord ? JobContents<R> : unknown,
+  unknown
+>[Lowercase<Out>];
 
 // The conditions distribute, so that a generic argument is judged by its constraint. TypeScript then also takes each
 // true branch whose condition is a subtype of the constraint. `receipt?: unknown` prevents that for `JobReference`.

@@ -14,7 +14,6 @@ import type {
   CancelJobsOptions,
   Job,
   JobCounts,
-  JobContents,
   JobInfo,
   JobRecord,
   JobReference,
@@ -24,7 +23,13 @@ import type {
   WaitForJobOptions,
 } from "./job-types.ts";
 import type { JobCalls } from "./jobs.ts";
-import type { JobArgument, JobLookup, PendingArgument, StateArgument } from "./lookup-types.ts";
+import type {
+  ContentsFor,
+  JobArgument,
+  JobLookup,
+  PendingArgument,
+  StateArgument,
+} from "./lookup-types.ts";
 
 /** What the job methods need from their client. All its topics share one instance. */
 export interface JobPorts {
@@ -126,11 +131,17 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
    * console.log(job.state, job.priority, job.record?.text());
    * ```
    */
-  jobState<Given, Declared, In extends string = "call", Out extends string = In>(
+  jobState<
+    Given,
+    Declared,
+    In extends string = "call",
+    Out extends string = In,
+    WithRecord extends boolean = false,
+  >(
     group: string,
     job: JobArgument<Given, In>,
-    options?: JobStateOptions,
-  ): Promise<JobLookup<Given, Declared, Out, JobContents<Stored>>>;
+    options?: JobStateOptions<WithRecord>,
+  ): Promise<JobLookup<Given, Declared, Out, ContentsFor<WithRecord, Stored, Out>>>;
   async jobState(
     group: string,
     job: JobReference,
@@ -146,11 +157,17 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
   }
 
   /** Like `jobState`, but waits until the job is `finished`, `dead`, `cancelled` or `unknown`. */
-  waitForJob<Given, Declared, In extends string = "call", Out extends string = In>(
+  waitForJob<
+    Given,
+    Declared,
+    In extends string = "call",
+    Out extends string = In,
+    WithRecord extends boolean = false,
+  >(
     group: string,
     job: JobArgument<Given, In>,
     options?: WaitForJobOptions,
-  ): Promise<JobLookup<Given, Declared, Out>>;
+  ): Promise<JobLookup<Given, Declared, Out, ContentsFor<WithRecord, never, Out>>>;
   waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
     return this.#jobs.wait(this.#of, group, job, options);
   }

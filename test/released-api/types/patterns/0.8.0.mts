@@ -198,3 +198,22 @@ export const inferred = {
   waitForJob: page.waitForJob.bind(page),
 };
 void inferred.waitForJob("g", { jobId });
+
+export async function mixTopics(ids: string[]) {
+  const lookups: Pick<Topic, "jobState" | "cancel" | "reschedule" | "tryCancel">[] = [typed, page];
+  let status = await topic.jobState("g", { jobId: "a" });
+  status = await typed.jobState("g", { jobId: "a" });
+  const counts = { waiting: 0, active: 0, retrying: 0, dead: 0 };
+  const stub: Pick<Topic, "cancel" | "pending" | "jobs"> = {
+    cancel: async (id) => void ids.push(id),
+    pending: (id, options) => topic.pending(id.trim(), options),
+    jobs: (group, options) => {
+      counts[options.state] += 1;
+      return topic.jobs(group, options);
+    },
+  };
+  const id: Parameters<Topic["reschedule"]>[0] = "a";
+  const cancel: (id: string) => Promise<void> = topic.cancel.bind(topic);
+  await Promise.all(ids.map((each) => topic.tryCancel(each)));
+  return [lookups.length, status.state, Object.keys(stub), id.length, typeof cancel];
+}
