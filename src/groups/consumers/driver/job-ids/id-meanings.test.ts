@@ -128,6 +128,9 @@ test("jobs whose id was evicted get it back, and keep it after they have finishe
     );
     await retry(rig, { offset: 2 });
     await finishOne(rig);
+    for (let count = 0; count < 3; count++) await rig.pass(1_000);
+    assert.equal(await meaningOf(rig, "b"), "finished 2");
+    await rig.failOver(FEW_IDS);
     assert.equal(await meaningOf(rig, "b"), "finished 2");
     for (const offset of [0, 1]) await retry(rig, { offset });
     const duplicate = await addJob(rig, "a");

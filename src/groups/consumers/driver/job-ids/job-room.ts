@@ -156,6 +156,13 @@ export class JobRoom {
       left -= attachments.length;
       return true;
     };
+    // Eviction comes first, so that a rebuilt row of a job that has already finished does not give way to itself.
+    if (this.#rowCount > max) {
+      this.#largest(({ size }) => size)?.reviews.reviewOldest(limits.sweptRowsMin);
+    }
+    while (this.#rowCount > max) {
+      if (!write(this.#toEvict()?.evicted(this.#rowCount - max) ?? [])) break;
+    }
     for (const rows of this.#unsaved) {
       if (!this.#isUsable(rows) || this.#save(rows, entry, write)) this.#unsaved.delete(rows);
     }
@@ -163,14 +170,6 @@ export class JobRoom {
       const isDone = this.#removeExpired(rows, write);
       // The rest can wait for the next sweep, unless a test expects it to be gone when its manual clock has moved.
       if (isDone || this.#deps.clock.isManual !== true) this.#swept.delete(rows);
-    }
-    if (this.#rowCount <= max) return;
-    this.#largest(({ size }) => size)?.reviews.reviewOldest(limits.sweptRowsMin);
-    while (this.#rowCount > max) {
-      const excess = this.#rowCount - max;
-      const count = Math.min(excess, limits.removedRowsPerStep);
-      const isUrgent = excess > limits.removedRowsMax;
-      if (!write(this.#toEvict()?.evicted(count, isUrgent) ?? [])) return;
     }
   }
 

@@ -191,8 +191,8 @@ export class JobRows implements AttachmentIndex {
   }
 
   /** Returns tombstones for `RowReviews.evicted`. */
-  evicted(count: number, isUrgent: boolean): Attachment[] {
-    return this.reviews.evicted(count, isUrgent).map((slot) => this.#tombstoneAt(slot));
+  evicted(excess: number): Attachment[] {
+    return this.reviews.evicted(excess).map((slot) => this.#tombstoneAt(slot));
   }
 
   /** Returns tombstones for all rows. */

@@ -31,6 +31,8 @@ export const reviewPauseFactor = 4;
 /** The most rows that one entry removes. It exceeds the number that an entry can add. */
 export const removedRowsMax = 16_384;
 export const removedRowsPerStep = 512;
+/** By how many rows the limit may be exceeded, while the leader finds out which of them are dead. */
+export const excessRowsMax = 16_384;
 /** The most rows of a topic that one entry writes again. */
 export const savedRowsMax = 2_048;
 /** The status warns about an idle group that holds the id of a job of this age, among so many of a topic's oldest. */

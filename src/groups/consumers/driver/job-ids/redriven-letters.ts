@@ -4,7 +4,7 @@
  */
 import { JOB_ID_HEADER } from "#base";
 import type { LeasedRecord } from "#base";
-import { indexAt, lowestOf, settledOf, unionOf, within, without } from "#groups/consumers/core";
+import { indexAt, settledOf, unionOf, within, without } from "#groups/consumers/core";
 import type { Group, Ranges } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -166,9 +166,16 @@ export class RedrivenLetters {
   }
 }
 
-/** The settled letters that precede all unfinished ones. */
+/** Settled letters that the group will not deliver. Some that lie between unfinished ones are missing. */
 function passedIn(group: Group): Ranges {
-  return within(settledOf(group), 0, lowestOf(group.dead));
+  const { cursor, lanes } = group.dead;
+  const inLanes = Array.from(lanes.values(), ({ from, hasHead, count }) => ({
+    from,
+    to: hasHead && count === 1 ? from + 1 : cursor,
+  }));
+  const settled = settledOf(group);
+  const unchosen = without(settled, group.choice?.redriven ?? settled);
+  return unionOf(...unchosen, ...without(within(settled, 0, cursor), unionOf(...inLanes)));
 }
 
 function recordIn(

@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Deferred } from "#base";
 import * as driverLimits from "../limits.ts";
 import { later, send } from "../testing/delays.ts";
 import { addJob, CALLER, die } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { GroupEndings } from "./group-endings.ts";
 import { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
 
@@ -125,4 +127,25 @@ test("one sweep notices all ended jobs, even if that takes many turns", (t) =>
     t.mock.method(rig.clock, "monotonic", () => startMs + reviews.mock.callCount());
     await rig.pass(0);
     await rig.until(() => rows.idCount === 0);
+  }));
+
+test("while jobs keep dying in a full table, the oldest dead ids give way", (t) =>
+  withRig(async (rig) => {
+    await rig.failOver(withRoomFor(16));
+    await addMany(rig, "old", 14);
+    await die(rig, 14);
+    await sweep(rig);
+    const reading = t.mock.method(
+      GroupEndings.prototype,
+      "readLetters",
+      () => new Deferred().promise,
+    );
+    for (const prefix of "ab") {
+      await addMany(rig, prefix, 3);
+      await die(rig, 3);
+    }
+    await addMany(rig, "waiting", 8);
+    await sweep(rig);
+    assert.ok(reading.mock.callCount() > 0, "the new deaths are not sorted yet");
+    assert.equal(await statesOf(rig, "old0", "old13", "a0"), "unknown dead dead");
   }));

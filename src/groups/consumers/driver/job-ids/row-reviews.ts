@@ -205,18 +205,17 @@ export class RowReviews {
     return this.#removable([GONE, ENDED], count, isOld);
   }
 
-  /**
-   * The slots of up to `count` rows that hold no unfinished id, least useful first. Unless `isUrgent`, this returns
-   * none while a less useful row may still turn up.
-   */
-  evicted(count: number, isUrgent: boolean): number[] {
-    const spare = this.#removable([GONE, ENDED], count);
+  /** The slots of some rows that hold no unfinished id, least useful first. `excess` rows must go in all. */
+  evicted(excess: number): number[] {
+    const step = (count: number): number => Math.min(count, limits.removedRowsPerStep);
+    const spare = this.#removable([GONE, ENDED], step(excess));
     if (spare.length > 0) return spare;
-    if (!isUrgent && this.#sizeOf(LOADED, LATE) + this.spareCount > 0) {
-      void this.sort();
-      return [];
-    }
-    return this.#removable([UNSURE, LATE, DEAD, FOLLOWED], count);
+    void this.sort();
+    // Each unsorted row may turn out to be less useful than a dead id. Waiting for them must not exhaust the memory.
+    const unsorted = this.table.sizeOf(LOADED) + this.spareCount;
+    const sure = this.#removable([DEAD, FOLLOWED], step(excess - unsorted));
+    if (sure.length > 0) return sure;
+    return this.#removable([UNSURE, LATE, DEAD, FOLLOWED], step(excess - limits.excessRowsMax));
   }
 
   /** Takes the rows from the first of `lists` that has any to remove. */
