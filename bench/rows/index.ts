@@ -228,6 +228,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     load: () => import("./consumers/job-ids.ts"),
     minutesMax: 8,
   },
+  "cancel-jobs": {
+    subject: "Job queues",
+    title: "cancelling 20,000 waiting jobs, against drain() of BullMQ",
+    load: () => import("./consumers/cancel-jobs.ts"),
+    minutesMax: 4,
+  },
   delays: {
     subject: "Job queues",
     title: "scheduling and releasing delayed records, against BullMQ and pg-boss",

@@ -79,6 +79,22 @@ export class Loads {
     return jobsPerCall * (await callsPerSecond(loops, records / jobsPerCall, call));
   }
 
+  /** Jobs per second. */
+  async cancelWaiting(): Promise<number> {
+    const cancel = await this.#queue.canceller?.();
+    if (cancel === undefined) throw new Error("this queue cannot cancel jobs");
+    const before = await this.#queue.countWaiting?.();
+    const startMs = performance.now();
+    await cancel();
+    const elapsedMs = performance.now() - startMs;
+    const after = await this.#queue.countWaiting?.();
+    if (before !== this.#published - this.#finished || after !== 0) {
+      throw new Error(`${before} jobs were waiting before the cancellation, and ${after} after it`);
+    }
+    this.#finished = this.#published;
+    return (before * 1000) / elapsedMs;
+  }
+
   async drain(options: Drain): Promise<Drained> {
     let records = 0;
     let misordered = 0;

@@ -35,6 +35,11 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
       filling ??= new Connection(`${HOST}:${port}`, {});
       return filling.unary("Schedule", request, () => undefined, { timeoutMs: FILL_TIMEOUT_MS });
     },
+    async canceller() {
+      await client.createGroup("bench", { topic: name });
+      return () => topic.cancelJobs("bench", { state: "waiting" });
+    },
+    countWaiting: async () => (await topic.jobCounts("bench")).waiting,
     work(handle, { concurrency, isLoop = false, isBatch = false }) {
       const consumer = topic.consumer("bench", RETRIES);
       const handler = (record: Delivery): void => handle(record.json<Job>());

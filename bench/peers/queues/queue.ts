@@ -42,6 +42,9 @@ export interface Queue {
   publishDelayed?(job: DelayedJob): Promise<unknown>;
   /** Only if the client has a faster way than many calls at once. */
   fillDelayed?(jobs: readonly DelayedJob[]): Promise<unknown>;
+  /** Prepares a call that removes all waiting jobs. */
+  canceller?(): Promise<() => Promise<unknown>>;
+  countWaiting?(): Promise<number>;
   /** Starts a worker. A job is finished when `handle` returns. */
   work(handle: (job: Job) => void, options: WorkOptions): Promise<StopWorker>;
 }

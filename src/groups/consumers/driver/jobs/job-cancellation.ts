@@ -95,6 +95,7 @@ export class JobCancellation {
   async #cancelQueued(ends: Ends, state: Exclude<CancellableState, "dead">): Promise<void> {
     const { group, partitions, redrive } = ends;
     const { epoch, dead } = group;
+    if (state !== "waiting" && group.laneCount === 0) return;
     await this.#requireLevel(CANCEL_LEVEL, "a cancelled job");
     let tasks: BulkCancel[] | undefined;
     const isCurrent = ({ source }: BulkCancel): boolean =>
