@@ -29,11 +29,17 @@ test("through a follower, a cancellation frees the backlog and retention without
   const mails = client.topic("mails").typed<string>();
   await mails.produce("x".repeat(11_000));
   await assert.rejects(mails.produce("a"), { code: "RESOURCE_EXHAUSTED" });
-  assert.deepEqual(await http(`/v1/jobs/counts?topic=mails&group=${GROUP}`), { ...NONE, waiting: 1 });
+  assert.deepEqual(await http(`/v1/jobs/counts?topic=mails&group=${GROUP}`), {
+    ...NONE,
+    waiting: 1,
+  });
   const request = { group: GROUP, state: "waiting" };
   assert.deepEqual(await http("/v1/jobs/cancel-all?topic=mails", request), { cancelled: 1 });
   await mails.produce("a");
-  await until(async () => (await client.topic("mails").offsets()).lowest === 1, "nothing is deleted");
+  await until(
+    async () => (await client.topic("mails").offsets()).lowest === 1,
+    "nothing is deleted",
+  );
   assert.deepEqual(await mails.jobCounts(GROUP), { ...NONE, waiting: 1 });
   assert.equal(await mails.cancelJobs(GROUP, { state: "waiting" }), 1);
 });

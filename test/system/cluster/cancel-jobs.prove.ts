@@ -96,11 +96,17 @@ async function behindRetries(
   const last = await jobs.produce({ key: "last", value: "last" });
   const backoff = { delayMsMin: DAY_MS, delayMsMax: DAY_MS };
   const failing = jobs.consumer(GROUP, { backoff, onError: () => undefined });
-  const running = failing.run((record) => assert.equal(record.text(), "last"), { concurrency: 500 });
+  const running = failing.run((record) => assert.equal(record.text(), "last"), {
+    concurrency: 500,
+  });
   await jobs.waitForJob(GROUP, last);
   await Promise.all([failing.close(), running]);
   await killLeader();
-  assert.deepEqual(await jobs.jobCounts(GROUP), { ...NONE, retrying: keys, waiting: length - keys });
+  assert.deepEqual(await jobs.jobCounts(GROUP), {
+    ...NONE,
+    retrying: keys,
+    waiting: length - keys,
+  });
   const figures = await cancelBesideAppends(client, "waiting", length - keys);
   assert.ok(figures.cancelMs <= CANCEL_MS_MAX, JSON.stringify(figures));
   assert.equal((await jobs.jobState(GROUP, { offset: length - 1 })).state, "cancelled");
@@ -148,7 +154,10 @@ export const proof: Proof = {
   async run(part) {
     const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-prove-")));
     try {
-      await using cluster = await ClusterProcesses.start({ folder, flags: ["--memory-limit=1GiB"] });
+      await using cluster = await ClusterProcesses.start({
+        folder,
+        flags: ["--memory-limit=1GiB"],
+      });
       await using client = connect(cluster.addresses.join(","), { timeoutMs: 120_000 });
       // A level cannot rise once a server is down.
       const finalized = await fetch(`http://${cluster.addresses[0]}/v1/cluster/finalize`, {
@@ -171,7 +180,9 @@ export const proof: Proof = {
       .map(
         ({ cancelMs, appendMsMax, countRatio }, at) =>
           `${Object.keys(PARTS)[at]} in ${cancelMs} ms, beside appends of up to ${appendMsMax} ms` +
-          (countRatio === undefined ? "" : `, counted in ${countRatio} times the time of a thousand`),
+          (countRatio === undefined
+            ? ""
+            : `, counted in ${countRatio} times the time of a thousand`),
       )
       .join("; "),
 };
