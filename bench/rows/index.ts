@@ -47,6 +47,7 @@ export type RowName =
   | "jobs-idle"
   | "jobs-waits"
   | "job-ids"
+  | "cancel-jobs"
   | "delays"
   | "delays-pending"
   | "test-server"

@@ -127,8 +127,8 @@ export class BulkCancel {
     const { changes } = group.context;
     const end = this.#end;
     for (const lane of lanes.values()) {
-      if (group.order !== "key" || lane.key < 0 || Math.max(lane.from, lane.cancelledTo) >= end)
-        continue;
+      const hasKey = group.order === "key" && lane.key >= 0;
+      if (!hasKey || Math.max(lane.from, lane.cancelledTo) >= end) continue;
       if (!changes.hasCapacity) return "paused";
       lane.cancelledTo = end;
       changes.lane(lane);

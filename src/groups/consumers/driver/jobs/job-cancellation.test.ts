@@ -23,7 +23,7 @@ async function countsOf(rig: Rig, group: string = KEY.group): Promise<object> {
 
 function delayed(length: number, prefix = "") {
   return Array.from({ length }, (_, at) =>
-    later("x", { delayMs: 60_000 + ((at * 7) % 11), ...(prefix && { jobId: prefix + at }) }),
+    later("x", { delayMs: 60_000 + ((at * 7) % 11), ...(prefix && { jobId: `${prefix}${at}` }) }),
   );
 }
 
