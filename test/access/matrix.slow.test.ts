@@ -55,7 +55,7 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records|v1\/schedule)?$/, "produce"],
   [/^POST \/v1\/(work|search)$/, "consume"],
-  [/ \/v1\/jobs(\/state|\/wait|\/counts)?$/, "consume"],
+  [/ \/v1\/jobs(\/state|\/wait|\/counts|\/record)?$/, "consume"],
   // The leader checks more, once the request has named a job: see jobs.slow.test.ts.
   [/^POST \/v1\/jobs\/cancel$/, "use"],
   [/^POST \/v1\/jobs\/(retry|cancel-all)$/, "change groups"],
