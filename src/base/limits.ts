@@ -332,6 +332,10 @@ export const scheduleTextBytesMax = 256;
  * server appends it to the topic. A later retry would find nothing to replace, and would schedule a duplicate.
  */
 export const scheduleRepeatMarginMs = 10_000;
+/** How long a queue keeps finished jobs by default. */
+export const queueRetentionMs: number = 7 * 24 * 60 * 60_000;
+/** The size of the jobs that `queue.addAll` adds atomically. */
+export const queueBatchBytesMax: number = 1 * MiB;
 export const recordDelayMsMax: number = 366 * 24 * 60 * 60_000;
 export const dedupeMsDefault: number = 60 * 60_000;
 export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;

@@ -23,6 +23,10 @@ export interface LinkedWorker {
   /** Whether the worker has spare capacity to lease more records. */
   hasFreeSlot(): boolean;
   isClosing(): boolean;
+  /** Whether its concurrency is 0. Only the workers of queues have this state, and follow-ups. */
+  isPaused?(): boolean;
+  /** Whether an `onDead` callback is running, or may be about to. */
+  hasFollowUps?(): boolean;
   /** True if the worker has no `onError` listener. Clients before release 0.7.0 omit this field and `hasResults`. */
   readonly lacksOnError?: boolean;
   /** Whether the worker has handler results that the server has not acknowledged yet. */

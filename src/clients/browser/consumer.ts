@@ -35,11 +35,15 @@ export function openConsumer(
   group: string,
   options: ConsumerOptions,
 ): Consumer {
+  return new GroupConsumer(workerPorts(endpoint), topic, group, options);
+}
+
+export function workerPorts(endpoint: Endpoint): WorkerPorts {
   const encoder = new TextEncoder();
   // When connected to an in-process test server, use that server's real timers instead of the global ones. A test may
   // fake the global timers, which would stall the worker and leave the server waiting for it forever.
   const { server } = endpoint.testLink;
-  const ports: WorkerPorts = {
+  return {
     work: (request, signal) =>
       prioritiesOf(endpoint).work(request, signal, (placed) => work(endpoint, placed, signal)),
     clock: server?.clock ?? systemClock,
@@ -57,7 +61,6 @@ export function openConsumer(
     recordBytesMax: endpoint.recordBytesMax,
     started: keepAlive,
   };
-  return new GroupConsumer(ports, topic, group, options);
 }
 
 export async function work(

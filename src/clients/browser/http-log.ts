@@ -29,7 +29,10 @@ import {
   type JobIdOptions,
   type KnownOffsets,
   neededEnd,
+  openQueue,
   type OwnEnd,
+  type Queue,
+  type QueueSettings,
   planRead,
   type Position,
   type PriorityOptions,
@@ -64,6 +67,7 @@ import {
   warn,
 } from "./endpoint.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { queuePorts } from "./queue.ts";
 import { readRecord } from "./read-record.ts";
 import { Reconnects } from "./reconnects.ts";
 import {
@@ -251,6 +255,23 @@ export class HttpLog extends TopicJobs {
           this.topic(name, { partition: at, create }),
         )
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
+  }
+
+  /**
+   * Opens a job queue, and creates what is missing: the topic `name`, with priorities, and the group `<name>-workers`.
+   * The topic keeps unfinished jobs, and finished ones for a week. An existing topic is never changed, with a warning if
+   * it differs. Opening it needs only the permission `produce` or `consume`. There is nothing to close.
+   *
+   * @throws `UNKNOWN_LOG` if the topic is missing and `create` is false.
+   * @throws `PERMISSION_DENIED` if the topic is missing and the client lacks `administer` for it.
+   * @example
+   * ```ts
+   * const mail = await client.queue<{ to: string }>("mail");
+   * await mail.add({ to: "ada" });
+   * ```
+   */
+  queue<Data = unknown>(name: string, options: QueueSettings = {}): Promise<Queue<Data>> {
+    return openQueue(queuePorts(this.#endpoint), name, options);
   }
 
   /** The settings and partitions of a topic. Rejects with `UNKNOWN_LOG` if there is none. */

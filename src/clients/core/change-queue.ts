@@ -122,6 +122,11 @@ export class ChangeQueue<
     this.#transport = transport;
   }
 
+  /** Converts a record for `submit`, and adds the trace headers of the caller. */
+  inBytes(record: ProducerRecord): RecordInput {
+    return this.#transport.inBytes(record);
+  }
+
   async produce(
     target: JobTarget,
     input: ProducerRecord,

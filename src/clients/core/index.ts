@@ -1,8 +1,9 @@
 /**
  * # clients/core: code shared by the Node and browser clients
  *
- * This folder has the administration calls (`admin/`), the worker loop (`worker/`), the search loop, read planning, and
- * the key-value table (`table/`). Each is written once, over a small interface that gRPC and `fetch` implement.
+ * This folder has the administration calls (`admin/`), the worker loop (`worker/`), job queues (`queue/`), the search
+ * loop, read planning, and the key-value table (`table/`). Each is written once, over a small interface that gRPC and
+ * `fetch` implement.
  *
  * Invariant: web pages load this folder, so it uses neither Node's modules nor its globals.
  */
@@ -19,13 +20,17 @@ export { isDelayedJob, type JobDetails } from "./jobs/job-reports.ts";
 export { type JobPorts, TopicJobs } from "./jobs/topic-jobs.ts";
 export type * from "./pending.ts";
 export { PriorityTopics } from "./priorities.ts";
+export { openQueue } from "./queue/open.ts";
+export type { QueuePorts } from "./queue/ports.ts";
+export type { Queue } from "./queue/queue.ts";
+export type * from "./queue/types.ts";
 export * from "./read-plan.ts";
 export * from "./reads.ts";
 export * from "./schedule.ts";
 export { searchPages } from "./search.ts";
 export { checkTablePartition, openTable, topicEndsOf } from "./table/table.ts";
 export type * from "./table/types.ts";
-export { isTemporary, notDecoded } from "./temporary-failure.ts";
+export { isTemporary, notDecoded, notValid } from "./temporary-failure.ts";
 export { timedOutInQueue } from "./timed-out.ts";
 export {
   type CallToken,

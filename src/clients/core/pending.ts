@@ -101,6 +101,16 @@ export class PendingCalls {
   }
 
   /** `submit` keeps the order with the client's earlier appends to the topic. */
+  /** `tryCancel` for a queue, whose method for jobs has another name. */
+  async unschedule(id: string, signal: AbortSignal | undefined): Promise<boolean> {
+    checkPendingCall(this.#log, { id });
+    const response = await this.#ports.call("TryCancel", { log: this.#log, id }, signal);
+    if (response.isJobId === true) {
+      this.#ports.warnings.once("unschedule() got the id of a delayed job: use cancel(id)");
+    }
+    return response.wasPending;
+  }
+
   async cancel(
     given: string | JobReference,
     options: SignalOptions,

@@ -45,3 +45,12 @@ export function notDecoded(
   const details = { partition: String(partition), offset: String(offset) };
   return readError(new ProglogError("UNAVAILABLE", message, { cause, details }));
 }
+
+/** The error with which a worker rejects a record whose value is invalid. */
+export function notValid({ offset }: { readonly offset: number }, cause: unknown): ProglogError {
+  const message = `invalid value: ${ProglogError.from(cause).message}`;
+  return new ProglogError("INVALID_ARGUMENT", message, {
+    cause,
+    details: { offset: String(offset) },
+  });
+}

@@ -11,13 +11,21 @@ import {
   type TopicInfo,
   withFields,
 } from "#base";
-import { Admin, delegateAdmin, type TopicOptions, type WholeTopicOptions } from "#clients/core";
+import {
+  Admin,
+  delegateAdmin,
+  openQueue,
+  type Queue,
+  type TopicOptions,
+  type WholeTopicOptions,
+} from "#clients/core";
 import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { AnyConnectOptions } from "./options.ts";
 import { storeBuffered } from "./produce/buffered-records.ts";
 import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
+import { type QueueOptions, queuePorts } from "./queue.ts";
 import { CALL_OPTIONS, Topic } from "./topic.ts";
 import { adminPorts, describeTopic, topicPage } from "./topics/administration.ts";
 import { WholeTopic } from "./topics/whole-topic.ts";
@@ -97,6 +105,26 @@ export class Client extends Topic implements AsyncDisposable {
       return new WholeTopic(this.#calls, checkTarget({ log: name, partition: 0, create }));
     }
     return new Topic(this.#calls, checkTarget({ log: name, partition, create }));
+  }
+
+  /**
+   * Opens a job queue, and creates what is missing: the topic `name`, with priorities, and the group `<name>-workers`.
+   * The topic keeps unfinished jobs, and finished ones for a week. An existing topic is never changed, with a warning if
+   * it differs. Opening it needs only the permission `produce` or `consume`. There is nothing to close.
+   *
+   * @throws `UNKNOWN_LOG` if the topic is missing and `create` is false.
+   * @throws `PERMISSION_DENIED` if the topic is missing and the client lacks `administer` for it.
+   * @example
+   * ```ts
+   * const mail = await client.queue<{ to: string }>("mail");
+   * await mail.add({ to: "ada" });
+   * ```
+   */
+  queue<Input = unknown, Output = Input>(
+    name: string,
+    options: QueueOptions<Input, Output> = {},
+  ): Promise<Queue<Input, Output>> {
+    return openQueue(queuePorts(this.#calls), name, options);
   }
 
   /**

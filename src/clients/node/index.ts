@@ -155,6 +155,23 @@ export type {
   SortedPageOptions,
   PermissionsOptions,
   Position,
+  ActiveJob,
+  AddedJob,
+  AddOptions,
+  Backoff,
+  CancelAllOptions,
+  NewJob,
+  Queue,
+  QueueJob,
+  QueueJobReference,
+  QueueJobState,
+  QueueListOptions,
+  QueueSchedule,
+  QueueScheduleOptions,
+  QueueSettings,
+  QueueWorker,
+  TargetQueue,
+  WorkOptions,
   QuotaOptions,
   ResetGroupOptions,
   RunBatchOptions,
@@ -215,6 +232,7 @@ export type {
 } from "./typed/standard-schema.ts";
 export type { TypedJobRecord, TypedPending } from "./typed/typed-pending.ts";
 export type { InvalidRecord, TypedRecord, ValidRecord } from "./typed/typed-reader.ts";
+export type { QueueOptions } from "./queue.ts";
 export { Topic } from "./topic.ts";
 export {
   type BytesLog,

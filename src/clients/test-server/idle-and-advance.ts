@@ -229,7 +229,7 @@ export class Waits {
       this.#failures.check();
       const isLate = foregroundClock.monotonic() >= endMs;
       const { leader, kafka } = this.#replicas;
-      const activity = leader?.consumers.activity([...this.#workers]);
+      const activity = leader?.consumers.activity([...this.#workers].filter(isUnpaused));
       const unfinished = [...this.#unfinished(activity, wait)];
       const others = wait.patience.awaited(
         leader === undefined ? [] : this.#pending(leader),
@@ -296,7 +296,9 @@ export class Waits {
     for (const each of activity.groups) {
       const isThrottled = isFrozen && (each.throttledUntilMs ?? 0) > nowMs;
       const isFull = each.running.some(({ id }) => spared.has(id)) && !this.#hasFreeSlot(each);
-      if (each.retryAtMs <= nowMs || (each.hasRecords && !isThrottled && !isFull)) {
+      const own = this.#workersOf(each);
+      const isBlocked = isThrottled || isFull || (own.length > 0 && !own.some(isUnpaused));
+      if (each.retryAtMs <= nowMs || (each.hasRecords && !isBlocked)) {
         yield () => describeRecordsOf(each);
       }
     }
@@ -306,6 +308,10 @@ export class Waits {
         ? "has no free slot, because its earlier handlers have not returned"
         : "has not contacted the server yet";
       yield () => `a worker of the group "${group}" on the topic "${topic}" ${reason}`;
+    }
+    for (const worker of this.#workers) {
+      if (worker.hasFollowUps?.() !== true) continue;
+      yield () => `a worker of the queue "${worker.topic}" has not finished its onDead callback`;
     }
     if (activity.releaseAtMs <= nowMs) {
       yield () => "delayed records are due but have not been appended yet";
@@ -340,8 +346,12 @@ export class Waits {
     group,
     hasPolls,
   }: Pick<GroupActivity, "topic" | "group" | "hasPolls">): boolean {
-    const own = [...this.#workers].filter((each) => each.topic === topic && each.group === group);
+    const own = this.#workersOf({ topic, group });
     return own.length === 0 ? hasPolls : own.some((each) => each.hasFreeSlot());
+  }
+
+  #workersOf({ topic, group }: Pick<GroupActivity, "topic" | "group">): LinkedWorker[] {
+    return [...this.#workers].filter((each) => each.topic === topic && each.group === group);
   }
 
   #change(): Promise<void> {
@@ -356,6 +366,10 @@ export class Waits {
       onRest.add(end);
     });
   }
+}
+
+function isUnpaused(worker: LinkedWorker): boolean {
+  return worker.isPaused?.() !== true;
 }
 
 /** Waits two turns, because only then is the event loop certain to have polled its sockets. */

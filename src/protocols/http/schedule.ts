@@ -9,6 +9,7 @@ import type { BodyRules } from "./body-reader.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { choosePriority, warningsMember } from "./priority.ts";
 
@@ -22,7 +23,8 @@ const RULES: BodyRules = {
 
 export async function schedule(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "create", "priority"]);
-  const bytes = await exchange.readBody("BATCH_TOO_LARGE");
+  // As over gRPC, 1 MiB of jobs must fit into a request together with their ids.
+  const bytes = await exchange.readBody("BATCH_TOO_LARGE", baseLimits.batchBytesMax);
   await exchange.admitAppend(bytes.length);
   // Reserve memory for the decoded records, which are about as large as the body.
   exchange.open.hold(bytes.length);

@@ -11,6 +11,7 @@ import type { WorkerSettings } from "./options.ts";
 import { nextTurn, type WorkerPorts } from "./ports.ts";
 import type { Problems } from "./problems.ts";
 import { RepeatedCall } from "./repeated-call.ts";
+import type { RetryLimits } from "./retry-rules.ts";
 
 export interface WorkerIdentity {
   readonly topic: string;
@@ -54,6 +55,8 @@ interface Queued {
   readonly result: WorkResult;
   /** The size of the result's outputs, error text or progress. All count against the same per-call limit. */
   readonly bytes: number;
+  /** Replaces the worker's settings if the result fails its record. */
+  readonly retries: RetryLimits | undefined;
 }
 
 const ERROR_BYTES_PER_CHAR = 4;
@@ -84,6 +87,7 @@ export class WorkExchange {
   #queuedBytes = 0;
   #report: RepeatedCall | undefined;
   #poll: RepeatedCall | undefined;
+  #endedPoll: RepeatedCall | undefined;
   /** The number of handler slots that are reserved for the leases that in-flight `Work` calls may return. */
   #reserved = 0;
   #requests = 0;
@@ -140,11 +144,11 @@ export class WorkExchange {
   }
 
   /** Queues the result, so that all results from this event loop turn are sent together. */
-  add(result: WorkResult, outputsBytes = 0): void {
+  add(result: WorkResult, outputsBytes = 0, retries?: RetryLimits): void {
     if (this.#state === "stopped") return;
     const bytes =
       outputsBytes + ERROR_BYTES_PER_CHAR * ((result.error ?? result.progress)?.length ?? 0);
-    this.#queue.push({ result, bytes });
+    this.#queue.push({ result, bytes, retries });
     this.#queuedBytes += bytes;
     this.schedule();
   }
@@ -189,6 +193,13 @@ export class WorkExchange {
     if (this.#poll === undefined) return;
     this.#isListed = false;
     this.#poll.send(limits.workLastPollTimeoutMs);
+  }
+
+  /** Makes the server respond to the poll in flight, as `drain` does, because it asks for too many leases. */
+  endPoll(): void {
+    if (this.#state !== "leasing" || this.#poll === this.#endedPoll) return;
+    this.#endedPoll = this.#poll;
+    this.#poll?.send();
   }
 
   /**
@@ -262,6 +273,7 @@ export class WorkExchange {
     const results: WorkResult[] = [];
     let outputs = 0;
     let bytes = 0;
+    let mayFail: Queued | undefined;
     while (results.length < limits.workResultsMax) {
       const next = this.#queue.peek();
       if (next === undefined) break;
@@ -270,12 +282,17 @@ export class WorkExchange {
       const isFull = outputs > limits.workOutputsMax || bytes > limits.workOutputsBytesMax;
       // A result with large outputs is sent in a call of its own.
       if (isFull && results.length > 0) break;
+      if (next.result.outcome === "fail" || next.result.outputs !== undefined) {
+        // A call has one set of retry settings.
+        if (mayFail !== undefined && !areSame(mayFail.retries, next.retries)) break;
+        mayFail = next;
+      }
       this.#queue.shift();
       this.#queuedBytes -= next.bytes;
       results.push(next.result);
     }
     if (this.#queue.length === 0) this.#afterReport.push(...this.#afterQueue.splice(0));
-    this.#report = this.#call(results, 0, () => (this.#report = undefined));
+    this.#report = this.#call(results, 0, () => (this.#report = undefined), mayFail?.retries);
     this.#report.send();
   }
 
@@ -321,12 +338,14 @@ export class WorkExchange {
     results: readonly WorkResult[],
     waitMs: number,
     ended: (response: WorkResponse) => void,
+    retries?: RetryLimits,
   ): RepeatedCall {
     const { topic, group, id, worker, size } = this.#identity;
     const requestId = `${id}-${(this.#requests += 1).toString(36)}`;
     const slots = this.#wantedSlots();
     const runRecords = this.#listener.runRecords();
     this.#reserved += slots;
+    const isLeasing = (): boolean => this.#state === "leasing" && call !== this.#endedPoll;
     const call: RepeatedCall = new RepeatedCall(this.#ports, {
       request: (): WorkRequest => ({
         topic,
@@ -335,13 +354,13 @@ export class WorkExchange {
         worker,
         requestId,
         results,
-        maxLeases: this.#state === "leasing" ? slots * (size ?? 1) : 0,
+        maxLeases: isLeasing() ? slots * (size ?? 1) : 0,
         maxRecords: size,
         runRecords,
         // A retry does not long poll. The previous attempt may have failed only because a proxy closed the idle
         // request. An immediate response shows that the server is reachable, so the worker does not report an outage.
-        waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
-        settings: this.#settings,
+        waitMs: isLeasing() && call.failures === 0 ? waitMs : 0,
+        settings: retries === undefined ? this.#settings : { ...this.#settings, ...retries },
       }),
       responded: (response) => {
         this.#reserved -= slots;
@@ -430,6 +449,14 @@ export class WorkExchange {
       `the topic "${topic}" was deleted, so its consumer "${group}" has stopped`,
     );
   }
+}
+
+function areSame(a: RetryLimits | undefined, b: RetryLimits | undefined): boolean {
+  return (
+    a?.attempts === b?.attempts &&
+    a?.delayMsMin === b?.delayMsMin &&
+    a?.delayMsMax === b?.delayMsMax
+  );
 }
 
 /** Whether a retry can succeed without a change to the program. */

@@ -19,6 +19,7 @@ import type {
 import { checkClose, checkConsumer, checkRun, settingsOf } from "./options.ts";
 import type { WorkerPorts } from "./ports.ts";
 import { Problems } from "./problems.ts";
+import type { RetryRules } from "./retry-rules.ts";
 import { type Handler, LOOP_LEFT, Worker } from "./worker.ts";
 
 /**
@@ -74,6 +75,21 @@ export class GroupConsumer implements Consumer {
     checkRun("run()", handler, options, this.#options.order);
     const started = this.#start("run", { handler }, options);
     if (started !== undefined) await this.#outcomeOf(started);
+  }
+
+  /** Like `run`, for a queue. It throws synchronously for an invalid option, but leaves `concurrency` to the caller. */
+  runJobs(
+    handler: (record: Delivery) => unknown,
+    options: RunOptions,
+    rules: RetryRules,
+  ): Promise<void> {
+    checkRun("run()", handler, { ...options, concurrency: undefined }, this.#options.order);
+    const started = this.#start("run", { handler }, options, rules);
+    return started === undefined ? Promise.resolve() : this.#outcomeOf(started);
+  }
+
+  resize(concurrency: number): void {
+    this.#started?.worker.resize(concurrency);
   }
 
   async runBatch(
@@ -147,7 +163,12 @@ export class GroupConsumer implements Consumer {
    * Starts the worker. Returns undefined if the consumer is already closed. That is not an error, because a shutdown
    * signal can arrive before the application starts the consumer.
    */
-  #start(kind: "run" | "loop", handler: Handler, options: RunOptions): Started | undefined {
+  #start(
+    kind: "run" | "loop",
+    handler: Handler,
+    options: RunOptions,
+    rules?: RetryRules,
+  ): Started | undefined {
     const { closeSignal, follow = true } = this.#options;
     if (this.#isClosed || closeSignal?.aborted === true) return undefined;
     const ports = this.#ports;
@@ -177,6 +198,7 @@ export class GroupConsumer implements Consumer {
         concurrency,
         timeoutMs,
         runRecordsMax,
+        rules,
         ...handler,
       },
       new Problems(ports, subject, onError),

@@ -28,7 +28,7 @@ const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
 const PLAIN_SETTINGS = fieldsOf("WorkSettings").filter(
   ({ name, isConverted }) => isConverted !== true && !(name in BACKOFF_OPTIONS),
 );
-const CONSUMER_OPTIONS: Names = {
+export const CONSUMER_OPTIONS: Names = {
   from: true,
   order: true,
   attempts: true,
@@ -41,7 +41,7 @@ const CONSUMER_OPTIONS: Names = {
     onIncomplete: true,
   } satisfies Record<Exclude<keyof ConsumerOptions, keyof WorkSettings | "backoff">, true>),
 };
-const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
+export const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
   concurrency: true,
   timeoutMs: true,
   perKey: true,
@@ -50,7 +50,7 @@ const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
 const BATCH_OPTIONS: Readonly<Record<keyof RunBatchOptions, true>> = { size: true, ...RUN_OPTIONS };
 const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
 /** `attempts` is a 32-bit field on the wire. */
-const ATTEMPTS_MAX = 2 ** 31 - 1;
+export const ATTEMPTS_MAX: number = 2 ** 31 - 1;
 
 /** The settings after defaults are applied. */
 export interface WorkerSettings extends WorkSettings {
@@ -75,7 +75,7 @@ export function settingsOf(options: ConsumerOptions, kind: "run" | "loop"): Work
 export function checkConsumer(group: string, options: ConsumerOptions): void {
   checkConsumerName(group);
   checkNames("consumer()", options, CONSUMER_OPTIONS, { call: "run()", known: RUN_OPTIONS });
-  const { from, order, attempts, backoff, follow, closeSignal, onError } = options;
+  const { from, order, follow, closeSignal, onError } = options;
   if (from !== undefined && !isStart(from)) {
     const expected = '"start", "end", a valid Date, or a list with an offset for each partition';
     throw mustBe("from", expected, from);
@@ -83,10 +83,7 @@ export function checkConsumer(group: string, options: ConsumerOptions): void {
   if (order !== undefined && !CONSUMER_ORDERS.includes(order)) {
     throw mustBe("order", '"key", "partition" or "none"', order);
   }
-  if (attempts !== undefined && attempts !== Infinity && !isWhole(attempts, 1, ATTEMPTS_MAX)) {
-    throw mustBe("attempts", `a whole number from 1 to ${ATTEMPTS_MAX}, or Infinity`, attempts);
-  }
-  if (backoff !== undefined) checkBackoff(backoff);
+  checkRetries(options);
   for (const field of PLAIN_SETTINGS) {
     const rule = unmetRuleOf(field, options as Plain);
     if (rule !== undefined) throw mustBe(field.name, rule, (options as Plain)[field.name]);
@@ -136,6 +133,13 @@ export function checkClose(options: ConsumerCloseOptions): void {
   throw mustBe("timeoutMs", "a non-negative number of milliseconds", timeoutMs);
 }
 
+export function checkRetries({ attempts, backoff }: ConsumerOptions): void {
+  if (attempts !== undefined && attempts !== Infinity && !isWhole(attempts, 1, ATTEMPTS_MAX)) {
+    throw mustBe("attempts", `a whole number from 1 to ${ATTEMPTS_MAX}, or Infinity`, attempts);
+  }
+  if (backoff !== undefined) checkBackoff(backoff);
+}
+
 function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {
   checkNames("backoff", backoff, BACKOFF_OPTIONS);
   const { delayMsMin, delayMsMax } = backoff;
@@ -181,7 +185,7 @@ export function checkWhole(name: string, value: unknown, min: number, max: numbe
   throw mustBe(name, `a whole number from ${min} to ${max}`, value);
 }
 
-function checkFunction(name: string, value: unknown): void {
+export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== "function") throw mustBe(name, "a function", value);
 }
 

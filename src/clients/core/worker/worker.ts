@@ -19,8 +19,10 @@ import { describeError, describeOrigin } from "./error-text.ts";
 import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { JobProgress } from "./job-progress.ts";
+import { ATTEMPTS_MAX } from "./options.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
+import { Retries, type RetryRules } from "./retry-rules.ts";
 
 type RecordHandler = (record: Delivery) => unknown;
 type BatchHandler = (records: Delivery[]) => unknown;
@@ -35,6 +37,7 @@ export type WorkerOptions = WorkerIdentity &
     readonly timeoutMs: number | undefined;
     /** The maximum number of records per lease. */
     readonly runRecordsMax: number;
+    readonly rules?: RetryRules | undefined;
   };
 
 /**
@@ -67,6 +70,8 @@ export class Worker {
   readonly #problems: Problems;
   readonly #exchange: WorkExchange;
   readonly #jobProgress: JobProgress;
+  readonly #retries: Retries | undefined;
+  #concurrency: number;
   /**
    * The keepers that extend leases while the event loop is blocked. Each repeats a single `Work` request, so several
    * are needed if concurrent batches hold more leases than fit into one request.
@@ -98,6 +103,7 @@ export class Worker {
     this.#ports = ports;
     this.#options = options;
     this.#problems = problems;
+    this.#concurrency = options.concurrency;
     this.#runRecords = Math.min(options.runRecordsMax, options.size ?? limits.runRecordsFirst);
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     // The cast is safe: the handler is called as a `BatchHandler` if `options.size` is set, and as a `RecordHandler`
@@ -134,7 +140,7 @@ export class Worker {
     });
     const slots = options.size === undefined ? this.#held : this.#batches;
     this.#exchange = new WorkExchange(ports, options, problems, {
-      freeSlots: () => options.concurrency - slots.size,
+      freeSlots: () => (this.#retries?.isFull === true ? 0 : this.#concurrency - slots.size),
       runRecords: () => this.#runRecords,
       responded: (completed) => this.#responded(completed),
       pollEnded: () => this.#advance(),
@@ -143,6 +149,26 @@ export class Worker {
     this.#jobProgress = new JobProgress(ports.clock, this.#exchange, this.#held, (held) =>
       this.#extend(held),
     );
+    this.#retries =
+      options.rules &&
+      new Retries(options.rules, {
+        ports,
+        problems,
+        attempts: options.settings.attempts,
+        handlerName: this.#handle.name,
+        afterResults: (callback) => this.#exchange.afterResults(callback),
+        followUpEnded: () => {
+          this.#exchange.schedule();
+          this.#advance();
+        },
+      });
+    this.#exchange.schedule();
+  }
+
+  /** Changes the number of handler slots, unless the worker runs batches. Running handlers continue. */
+  resize(concurrency: number): void {
+    if (concurrency < this.#concurrency) this.#exchange.endPoll();
+    this.#concurrency = concurrency;
     this.#exchange.schedule();
   }
 
@@ -152,13 +178,16 @@ export class Worker {
    * until its body has finished.
    */
   link(isLoop: boolean): LinkedWorker {
-    const { topic, group, size, concurrency, settings } = this.#options;
+    const { topic, group, size, settings } = this.#options;
     const slots = size === undefined ? this.#held : this.#batches;
-    const slotsMax = Math.min(concurrency, settings.groupConcurrency ?? Infinity);
+    const slotsMax = (): number =>
+      Math.min(this.#concurrency, settings.groupConcurrency ?? Infinity);
     return {
       topic,
       group,
-      hasFreeSlot: () => this.#state === "running" && slots.size < slotsMax,
+      hasFreeSlot: () => this.#state === "running" && slots.size < slotsMax(),
+      isPaused: () => this.#concurrency === 0,
+      hasFollowUps: () => this.#hasFollowUps,
       isClosing: () => this.#state === "closing",
       lacksOnError: !this.#problems.hasListener,
       hasResults: () => this.#exchange.hasResults,
@@ -169,7 +198,11 @@ export class Worker {
 
   /** Whether one of this worker's handlers is on the current async call stack. */
   get isInHandler(): boolean {
-    return this.#held.size > 0 && isCalledWithin(this.#handle.name);
+    return (this.#held.size > 0 || this.#hasFollowUps) && isCalledWithin(this.#handle.name);
+  }
+
+  get #hasFollowUps(): boolean {
+    return this.#retries?.hasFollowUps === true;
   }
 
   /**
@@ -198,6 +231,7 @@ export class Worker {
 
   #suspend(keepsSlots: boolean): () => boolean {
     this.#exchange.suspend();
+    this.#retries?.drop();
     const reason = new ProglogError("LEASE_LOST", "the test server was reset, cleared or closed");
     const running = [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
     for (const held of this.#held.values()) {
@@ -270,6 +304,7 @@ export class Worker {
     const reason = isWaiting
       ? error
       : new ProglogError(error.code, message, { cause: error, details: error.details });
+    if (!isWaiting && error.code !== "LEASE_LOST") this.#retries?.outputsRejected(sent, reason);
     const isNews = held === undefined ? !isRepeated : !held.isLost;
     if (held !== undefined) {
       held.isLost = true;
@@ -298,7 +333,7 @@ export class Worker {
       else if (!next.isLost) this.#start(next, nowMs);
     }
     if (this.#state !== "closing" || this.#held.size > 0 || !this.#exchange.isIdle) return;
-    if (!this.#exchange.leave()) this.#end();
+    if (!this.#hasFollowUps && !this.#exchange.leave()) this.#end();
   }
 
   #start(held: HeldLease, nowMs: number): void {
@@ -306,6 +341,8 @@ export class Worker {
       // Handling this lease is taking too long. Release its remaining records, so that records from other partitions do
       // not have to wait for them.
       this.#adaptRuns(held);
+      this.#giveUp(held, "release");
+    } else if (this.#isOverfull) {
       this.#giveUp(held, "release");
     } else if (nowMs >= held.startUntilMs) {
       held.isStalled = true;
@@ -319,13 +356,18 @@ export class Worker {
     }
   }
 
+  /** Whether the worker holds more leases than it has slots, because `resize` has taken some away. */
+  get #isOverfull(): boolean {
+    return this.#options.size === undefined && this.#held.size > this.#concurrency;
+  }
+
   #limitTime(held: HeldLease, handling: Handling, timeoutMs: number): void {
     handling.cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
       const error = overdue(timeoutMs);
       const { message } = error;
       const { record } = handling;
       this.#leave(held, handling, message);
-      this.#giveUp(held, "fail", undefined, message);
+      this.#giveUpFailed(held, "fail", record, error, message);
       handling.abort(error);
       this.#problems.reportRecordError(error, record, () => this.#describeFailure(record, message));
       this.#advance();
@@ -444,12 +486,8 @@ export class Worker {
       const { reason } = verdict;
       const error = describeError(reason);
       this.#leave(held, handling, error);
-      this.#giveUp(
-        held,
-        "reject",
-        undefined,
-        error + describeOrigin(reason, limits.errorFramesMax),
-      );
+      const origin = describeOrigin(reason, limits.errorFramesMax);
+      this.#giveUpFailed(held, "reject", record, reason, error + origin);
       const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
       if (isError(reason)) this.#problems.reportRecordError(reason, record, text);
     } else if (verdict?.outcome === "fail") {
@@ -464,7 +502,9 @@ export class Worker {
       if (outputs !== undefined && !held.isVoid) {
         held.reported = held.next;
         const { lease } = held.lease;
-        this.#exchange.add({ lease, offset, outcome: "done", outputs }, outputsBytes);
+        const result = { lease, offset, outcome: "done", outputs } as const;
+        this.#exchange.add(result, outputsBytes, this.#retries?.limitsOf(record));
+        this.#retries?.queued(result, record, undefined);
         this.#problems.checkOutputs(this.#options.topic, record, outputs);
       }
     }
@@ -491,16 +531,17 @@ export class Worker {
     const { record } = handling;
     const error = describeError(thrown);
     this.#leave(held, handling, error);
-    this.#giveUp(held, "fail", undefined, error + describeOrigin(thrown, limits.errorFramesMax));
+    const origin = describeOrigin(thrown, limits.errorFramesMax);
+    this.#giveUpFailed(held, "fail", record, thrown, error + origin);
     this.#problems.reportRecordError(thrown, record, () =>
       this.#describeFailure(record, error + describeOrigin(thrown, 1)),
     );
   }
 
   #describeFailure(record: Delivery, error: string): string {
-    const { attempts } = this.#options.settings;
+    const { attempts } = this.#retries?.limitsOf(record) ?? this.#options.settings;
     const next =
-      attempts === Infinity
+      attempts >= ATTEMPTS_MAX
         ? "will be retried until it succeeds"
         : `${this.#goesToDeadLetters} after ${attempts} ${attempts === 1 ? "failure" : "failures"}`;
     return `${describeRecord(record)} failed on attempt ${record.attempt} (it ${next}): ${error}`;
@@ -525,7 +566,7 @@ export class Worker {
     if (held.next === length) {
       if (size === undefined && runRecordsMax > 1) this.#adaptRuns(held);
       this.#drop(held);
-    } else if (this.#state !== "running" || held.isLost) {
+    } else if (this.#state !== "running" || held.isLost || this.#isOverfull) {
       this.#giveUp(held, "release");
     } else {
       if (size === undefined) this.#ready.push(held);
@@ -543,6 +584,28 @@ export class Worker {
     const error = text === undefined ? undefined : textPrefix(text, limits.laneErrorBytesMax);
     const offset = held.offsetAt(held.next);
     this.#exchange.add({ lease: held.lease.lease, offset, outcome, delayMs, error });
+  }
+
+  /** Like `giveUp`, for a record whose handler has failed or rejected it. */
+  #giveUpFailed(
+    held: HeldLease,
+    outcome: "fail" | "reject",
+    record: Delivery,
+    thrown: unknown,
+    text: string,
+  ): void {
+    this.#drop(held);
+    if (held.isLost) return;
+    const retries = this.#retries;
+    const result = {
+      lease: held.lease.lease,
+      offset: held.offsetAt(held.next),
+      outcome,
+      delayMs: outcome === "fail" ? retries?.delayMsAfter(record, thrown) : undefined,
+      error: textPrefix(text, limits.laneErrorBytesMax),
+    };
+    this.#exchange.add(result, 0, retries?.limitsOf(record));
+    retries?.queued(result, record, thrown);
   }
 
   #drop(held: HeldLease): void {
@@ -718,6 +781,7 @@ export class Worker {
     this.#cancelExtension?.();
     this.#cancelProgress?.();
     this.#jobProgress.stop();
+    this.#retries?.drop();
     this.#cancelTimeout?.();
     this.#resolveEnded(this.#failure);
   }

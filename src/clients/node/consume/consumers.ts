@@ -33,7 +33,7 @@ import { WorkStreams } from "./work-streams.ts";
 /** The consumers of a client. Their calls do not count towards the client's concurrency limits. */
 export class ClientConsumers {
   readonly #connection: Connection;
-  readonly #ports: WorkerPorts;
+  readonly ports: WorkerPorts;
   readonly #running = new Set<RunningConsumer>();
   readonly #streams: WorkStreams;
   #resultsSentAtMs = -Infinity;
@@ -49,7 +49,7 @@ export class ClientConsumers {
   ) {
     this.#connection = connection;
     this.#streams = new WorkStreams(connection);
-    this.#ports = {
+    this.ports = {
       work: (request, signal) =>
         priorities.work(request, signal, (placed) => this.#work(placed, signal)),
       clock: systemClock,
@@ -73,7 +73,7 @@ export class ClientConsumers {
 
   open({ log, partition }: RequestedTarget, group: string, options: ConsumerOptions): Consumer {
     checkWholeTopic(partition);
-    return new GroupConsumer(this.#ports, log || DEFAULT_TOPIC, group, options);
+    return new GroupConsumer(this.ports, log || DEFAULT_TOPIC, group, options);
   }
 
   /**

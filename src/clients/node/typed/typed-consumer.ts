@@ -1,4 +1,4 @@
-import { type ProducerRecord, ProglogError, type RecordHeader } from "#base";
+import { type ProducerRecord, type RecordHeader } from "#base";
 import {
   type Consumer,
   type ConsumerCloseOptions,
@@ -6,6 +6,7 @@ import {
   failDelivery,
   isTemporary,
   notDecoded,
+  notValid,
   type OutputOptions,
   type OutputTopic,
   type RunBatchOptions,
@@ -86,9 +87,7 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
       return new DeliveredValue(record, await this.#codec.decode(record.value));
     } catch (cause) {
       if (isTemporary(cause)) throw notDecoded(record, cause);
-      const message = `invalid value: ${ProglogError.from(cause).message}`;
-      const details = { offset: String(record.offset) };
-      record.reject(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
+      record.reject(notValid(record, cause));
       return undefined;
     }
   }

@@ -348,7 +348,7 @@ function encode<Input>(
   }
 }
 
-function encodeOrThrow<Input>(
+export function encodeOrThrow<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
   key: ProducerRecord["key"],

@@ -78,7 +78,7 @@ export class JobRoom {
     if (this.admitsSoon(topic, rows, count)) return;
     throw limitError(
       "job_ids",
-      `a new jobId cannot be stored: the topic "${topic.source.name}" has ${rows.idCount} unfinished ids, which is its share of the ${this.#byTopic.max} that fit into the server's memory. Let its groups catch up, delete abandoned groups, or give the servers more memory`,
+      `a new jobId cannot be stored: the topic "${topic.source.name}" has ${rows.idCount} unfinished ids, which is its share of the ${this.#byTopic.max} that fit into the server's memory. Let its groups catch up, delete abandoned groups, or give the servers more memory with the setting memory-limit`,
     );
   }
 

@@ -1,0 +1,36 @@
+/** Connects `client.queue()` to the browser client. */
+import { ProglogError, rejected } from "#base";
+import type { QueuePorts } from "#clients/core";
+import { jobPorts } from "./administration.ts";
+import { workerPorts } from "./consumer.ts";
+import type { Endpoint } from "./endpoint.ts";
+
+export function queuePorts(endpoint: Endpoint): QueuePorts {
+  return {
+    ...jobPorts(endpoint),
+    worker: workerPorts(endpoint),
+    codecOf(schema) {
+      if (schema !== undefined) {
+        throw rejected('the browser client has no "schema" option: validate the data yourself');
+      }
+      const encoder = new TextEncoder();
+      const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+      return {
+        encode: (data) => encoder.encode(jsonOf(data)),
+        decode: (bytes) => JSON.parse(decoder.decode(bytes)) as unknown,
+        headersOf: (given) => given,
+      };
+    },
+  };
+}
+
+function jsonOf(data: unknown): string {
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(data) as string | undefined;
+  } catch (error) {
+    throw rejected(`not sent: ${ProglogError.from(error).message}`);
+  }
+  if (text !== undefined) return text;
+  throw rejected(`not sent: JSON cannot represent a value of type ${typeof data}`);
+}

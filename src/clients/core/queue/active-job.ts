@@ -1,0 +1,96 @@
+import { PRIORITIES, PRIORITY_PARTITIONS, ProglogError } from "#base";
+import type { Priority } from "#base";
+import type { JobPosition } from "../jobs/job-types.ts";
+import type { Delivery, OutputTopic } from "../worker/consumer-types.ts";
+import { mustBe } from "../worker/options.ts";
+import { idOf } from "./job-ids.ts";
+import { checkNotNamed, checkQueueOptions } from "./mistakes.ts";
+import { fieldsOf, JOB_OPTIONS } from "./new-jobs.ts";
+import { contexts, type QueueContext, reportIgnored } from "./ports.ts";
+import type { ActiveJob, AddOptions } from "./types.ts";
+
+/** The methods are getters, so that a handler can destructure them, and a job that uses none allocates none. */
+export class HandledJob<Data> implements ActiveJob<Data> {
+  readonly id: string;
+  readonly data: Data;
+  readonly key: string | undefined;
+  readonly priority: Priority;
+  readonly attempt: number;
+  readonly #queue: QueueContext;
+  readonly #record: Delivery;
+
+  constructor(queue: QueueContext, record: Delivery, data: Data) {
+    const { partition, offset } = positionOf(queue, record);
+    this.id = idOf({ jobId: record.jobId, partition, offset });
+    this.data = data;
+    this.key = record.key === null ? undefined : record.keyText();
+    this.priority = partition === 0 || !queue.hasPriorities ? "normal" : priorityAt(partition);
+    this.attempt = record.attempt;
+    this.#queue = queue;
+    this.#record = record;
+  }
+
+  /** Undefined unless `job` is a job that a handler of this topic has got. */
+  static positionOf(job: object, topic: string): JobPosition | undefined {
+    const isOwn = #queue in job && job.#queue.topic === topic;
+    return isOwn ? positionOf(job.#queue, job.#record) : undefined;
+  }
+
+  get signal(): AbortSignal {
+    return this.#record.signal;
+  }
+
+  get progress(): ActiveJob<Data>["progress"] {
+    return (value) => {
+      try {
+        // Return the worker's own promise, which sends the value at once only if the handler awaits it.
+        const record = this.#record as { progress(value: unknown): unknown };
+        return (record.progress(value) as Promise<void> | undefined) ?? Promise.resolve();
+      } catch (error) {
+        const text = `a job's progress is ignored: ${ProglogError.from(error).message}`;
+        reportIgnored(this.#queue, text, "progress");
+        return Promise.resolve();
+      }
+    };
+  }
+
+  get postpone(): ActiveJob<Data>["postpone"] {
+    return (delayMs) => this.#record.postpone(delayMs);
+  }
+
+  get reject(): ActiveJob<Data>["reject"] {
+    return (reason = "the handler rejected the job") => this.#record.reject(reason);
+  }
+
+  get add(): ActiveJob<Data>["add"] {
+    return (queue, data, ...rest: [AddOptions?]) => {
+      const target = contexts.get(queue);
+      if (target === undefined) {
+        throw mustBe("the first argument of job.add()", "a queue from client.queue()", queue);
+      }
+      const [options = {}] = rest;
+      checkNotNamed(data, rest, JOB_OPTIONS);
+      checkQueueOptions(target, "job.add()", options, JOB_OPTIONS);
+      const fields = fieldsOf(target, options);
+      // A queue's context is registered as a typed topic.
+      this.#record.produce(target as unknown as OutputTopic, data as never, fields);
+      return { id: fields.jobId };
+    };
+  }
+}
+
+/** A redriven job is read from its dead letter, whose headers have the job's position. */
+export function positionOf(
+  { topic }: QueueContext,
+  record: Delivery,
+): { readonly partition: number; readonly offset: number } {
+  if (record.topic === topic) return { partition: record.partition, offset: record.offset };
+  return {
+    partition: Number(record.headerText("proglog-partition")),
+    offset: Number(record.headerText("proglog-offset")),
+  };
+}
+
+function priorityAt(partition: number): Priority {
+  return PRIORITIES.find((each) => PRIORITY_PARTITIONS[each] === partition) ?? "normal";
+}

@@ -1,0 +1,59 @@
+/** Gives every job one id, and converts ids and jobs to the references that the job calls take. */
+import { below, describeValue, limits, rejected, systemRandom, utf8Length } from "#base";
+import type { JobPosition, JobReference } from "../jobs/job-types.ts";
+import { jobIdOf } from "../jobs/references.ts";
+import type { QueueJobReference } from "./types.ts";
+
+/** Begins the id of a job without a `jobId`. The rest is its position, or the receipt of a job that is delayed. */
+const DERIVED = "proglog:";
+const POSITION = /^(\d{1,4}):(\d{1,15})$/;
+const RECEIPT = /^[\da-f]{32}\.[\da-f]{1,12}(\.|$)/;
+
+export function idOf(job: Partial<JobPosition> & { readonly jobId?: string | undefined }): string {
+  const { jobId, partition, offset, receipt = "" } = job;
+  if (jobId !== undefined && !jobId.startsWith(DERIVED)) return jobId;
+  return offset === undefined ? DERIVED + receipt : `${DERIVED}${partition ?? 0}:${offset}`;
+}
+
+/** Validates the `id` option, or generates an id. */
+export function newId(given: string | undefined): string {
+  if (given === undefined) return randomUuid();
+  const id = checkedId(given);
+  if (!id.startsWith(DERIVED)) return id;
+  throw rejected(`ids that begin with "${DERIVED}" are reserved: choose another id, or omit it`);
+}
+
+/** Browsers have `randomUUID` only in secure contexts. */
+function randomUuid(): string {
+  if ("randomUUID" in (crypto as object)) return crypto.randomUUID();
+  return "xxxxxxxx-xxxx-4xxx-8xxx-xxxxxxxxxxxx".replace(/x/g, () =>
+    below(systemRandom, 16).toString(16),
+  );
+}
+
+/** Like `jobId`, a number becomes a string. */
+function checkedId(given: string): string {
+  const id = typeof given === "number" ? jobIdOf(given) : given;
+  if (typeof id === "string" && id !== "" && utf8Length(id) <= limits.scheduleTextBytesMax) {
+    return id;
+  }
+  throw rejected(
+    `a job's id must be a string of 1 to ${limits.scheduleTextBytesMax} bytes, not ${describeValue(given)}`,
+  );
+}
+
+/** The id of a job that a program has passed to a call. */
+export function givenId(job: QueueJobReference): string {
+  return checkedId((job as { readonly id?: string } | null)?.id ?? (job as string));
+}
+
+/** Undefined if no job can have the id. */
+export function referenceOfId(id: string, partitionsMax: number): JobReference | undefined {
+  if (!id.startsWith(DERIVED)) return { jobId: id };
+  const rest = id.slice(DERIVED.length);
+  const [, partition, offset] = POSITION.exec(rest) ?? [];
+  if (Number(partition) < partitionsMax) {
+    return { partition: Number(partition), offset: Number(offset) };
+  }
+  return RECEIPT.test(rest) ? { receipt: rest } : undefined;
+}

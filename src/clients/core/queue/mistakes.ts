@@ -1,0 +1,75 @@
+/** Checks the names of options, and translates those of BullMQ, which JavaScript programs pass out of habit. */
+import { didYouMean, rejected } from "#base";
+import { mustBe } from "../worker/options.ts";
+import { type QueueContext, reportIgnored } from "./ports.ts";
+
+export type Names = Readonly<Record<string, true>>;
+
+const USE_SCHEDULE = "use schedule(id, data, { cron })";
+const USE_RETENTION = "set the retention of finished jobs with queue(name, { retention })";
+
+const EQUIVALENTS: ReadonlyMap<string, string> = new Map(
+  Object.entries({
+    jobId: "use id",
+    deduplication: "use id",
+    delay: "use delayMs",
+    repeat: USE_SCHEDULE,
+    cron: USE_SCHEDULE,
+    pattern: "use cron",
+    every: "use cron",
+    tz: "use timeZone",
+    name: "jobs have no name, so put it into the data",
+    opts: "put the options beside data, as in { data, id }",
+    lifo: 'use priority: "high"',
+    parent: "there are no flows, so add the next job with job.add() in the handler",
+    limiter: "use ratePerSecond",
+    lockDuration: "use leaseMs",
+    autorun: "use concurrency: 0, and assign worker.concurrency later",
+    connection: "a queue uses the connection of its client",
+    defaultJobOptions: "pass attempts and backoff to work()",
+    removeOnComplete: USE_RETENTION,
+    removeOnFail:
+      'discard dead jobs with cancelAll({ state: "dead" }), or set a retention on their topic',
+  }),
+);
+
+/**
+ * Throws for an unknown option, because the job would run differently than intended. Those that only delete ended jobs
+ * cause a warning.
+ */
+export function checkQueueOptions(
+  queue: Pick<QueueContext, "ports" | "topic">,
+  call: string,
+  options: unknown,
+  known: Names,
+): void {
+  if (typeof options !== "object" || options === null || Array.isArray(options)) {
+    const expected = `an object like { ${Object.keys(known).join(", ")} }`;
+    throw mustBe(`the options passed to ${call}`, expected, options);
+  }
+  for (const name in options) {
+    if (known[name] === true || (options as Record<string, unknown>)[name] === undefined) continue;
+    const equivalent = EQUIVALENTS.get(name);
+    if (name === "removeOnComplete" || name === "removeOnFail") {
+      reportIgnored(queue, `${call} ignores the option "${name}": ${equivalent ?? ""}`);
+      continue;
+    }
+    const names = Object.keys(known);
+    const advice = equivalent ?? `its options are ${names.join(", ")}.${didYouMean(name, names)}`;
+    throw rejected(`${call} has no option ${JSON.stringify(name)}: ${advice}`);
+  }
+}
+
+/** Recognises `add(name, data)` and `add(name, data, options)`. `rest` is what follows the first argument. */
+export function checkNotNamed(data: unknown, rest: readonly unknown[], known: Names): void {
+  const [second, third] = rest;
+  if (typeof data !== "string" || (second === undefined && third === undefined)) return;
+  const isOption = (name: string): boolean => known[name] === true || EQUIVALENTS.has(name);
+  const names = typeof second === "object" && second !== null ? Object.keys(second) : [""];
+  const other = names.find((name) => name === "name" || !isOption(name));
+  if (other === undefined && third === undefined) return;
+  const field = other ? `, and has no option ${JSON.stringify(other)}` : "";
+  throw rejected(
+    `add() takes (data, options), not (name, data)${field}: jobs have no name, so put it into the data, or use one queue for each kind of job`,
+  );
+}

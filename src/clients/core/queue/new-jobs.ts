@@ -1,0 +1,89 @@
+/** Converts the options of `add` to a record. A job's own retry settings travel in headers, which a redrive keeps. */
+import {
+  describeValue,
+  isPriority,
+  lacksPrioritiesWarning,
+  limits,
+  PRIORITY_PARTITIONS,
+  rejected,
+} from "#base";
+import type { ProducerRecord } from "#base";
+import type { Delivery } from "../worker/consumer-types.ts";
+import { ATTEMPTS_MAX, checkRetries, mustBe } from "../worker/options.ts";
+import { newId } from "./job-ids.ts";
+import type { Names } from "./mistakes.ts";
+import { type QueueContext, reportIgnored } from "./ports.ts";
+import type { AddOptions, Backoff } from "./types.ts";
+
+export const JOB_OPTIONS: Names = {
+  id: true,
+  priority: true,
+  key: true,
+  delayMs: true,
+  at: true,
+  attempts: true,
+  backoff: true,
+};
+
+const ATTEMPTS_HEADER = "proglog-job-attempts";
+/** `<delayMsMin>-<delayMsMax>`, in which either number can be missing. */
+const BACKOFF_HEADER = "proglog-job-backoff";
+
+export interface JobFields extends Pick<AddOptions, "key" | "delayMs" | "at"> {
+  readonly jobId: string;
+  readonly partition: number | undefined;
+  readonly headers: ProducerRecord["headers"];
+}
+
+/** The caller checks the names of the options. */
+export function fieldsOf(queue: QueueContext, options: AddOptions): JobFields {
+  const { id, priority, key, delayMs, at, attempts, backoff } = options;
+  if (key !== undefined && typeof key !== "string") throw mustBe("key", "a string", key);
+  const hasRetries = attempts !== undefined || backoff !== undefined;
+  return {
+    jobId: newId(id),
+    partition: priority === undefined ? undefined : partitionOf(queue, priority),
+    key,
+    headers: hasRetries ? retryHeaders(attempts, backoff) : undefined,
+    delayMs,
+    at,
+  };
+}
+
+function partitionOf(queue: QueueContext, priority: unknown): number | undefined {
+  if (!isPriority(priority)) {
+    throw rejected(`priority must be "high", "normal" or "low", not ${describeValue(priority)}`);
+  }
+  if (queue.hasPriorities) return PRIORITY_PARTITIONS[priority];
+  if (priority !== "normal") reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
+  return undefined;
+}
+
+function retryHeaders(
+  attempts: number | undefined,
+  backoff: Backoff | undefined,
+): Record<string, string> {
+  checkRetries({ attempts, backoff });
+  const { delayMsMin = "", delayMsMax = "" } = backoff ?? {};
+  const range = `${delayMsMin}-${delayMsMax}`;
+  return {
+    ...(attempts !== undefined && { [ATTEMPTS_HEADER]: String(Math.min(attempts, ATTEMPTS_MAX)) }),
+    ...(range !== "-" && { [BACKOFF_HEADER]: range }),
+  };
+}
+
+/** Ignores invalid headers, which any producer can write. The server would reject them, and so stop the worker. */
+export function retriesOf(record: Delivery): Backoff & Pick<AddOptions, "attempts"> {
+  const range = record.headerText(BACKOFF_HEADER)?.split("-");
+  const delayMsMin = numberIn(range?.[0], 0, limits.laneDelayMsMax);
+  return {
+    attempts: numberIn(record.headerText(ATTEMPTS_HEADER), 1, ATTEMPTS_MAX),
+    delayMsMin,
+    delayMsMax: numberIn(range?.[1], delayMsMin ?? 0, limits.laneDelayMsMax),
+  };
+}
+
+function numberIn(text: string | undefined, min: number, max: number): number | undefined {
+  const number = /^\d+$/.test(text ?? "") ? Number(text) : -1;
+  return number >= min && number <= max ? number : undefined;
+}

@@ -1,0 +1,107 @@
+/** Creates the topic and the group of a queue, if they are missing. */
+import {
+  checkConsumerName,
+  DEFAULT_TOPIC,
+  hasCode,
+  hasPriorities,
+  limits,
+  pause,
+  ProglogError,
+  rejected,
+  topicDifference,
+} from "#base";
+import type { TopicInfo } from "#base";
+import { Admin } from "../admin/admin.ts";
+import { checkName, type CreateTopicOptions, topicChangeOf } from "../admin/options.ts";
+import { mustBe } from "../worker/options.ts";
+import { checkQueueOptions } from "./mistakes.ts";
+import { type QueuePorts, reportIgnored } from "./ports.ts";
+import { Queue } from "./queue.ts";
+import type { QueueSettings } from "./types.ts";
+
+const OPTIONS = {
+  group: true,
+  retention: true,
+  backlogBytesMax: true,
+  schema: true,
+  create: true,
+  signal: true,
+} as const;
+
+export async function openQueue<Input, Output>(
+  ports: QueuePorts,
+  topic: string,
+  options: QueueSettings & { readonly schema?: unknown },
+): Promise<Queue<Input, Output>> {
+  checkName(topic);
+  if (topic === DEFAULT_TOPIC) {
+    throw rejected(`the topic "${DEFAULT_TOPIC}" cannot be a queue: choose another name`);
+  }
+  checkQueueOptions({ ports, topic }, "queue()", options, OPTIONS);
+  const { group = `${topic.replaceAll(".", "-")}-workers`, create = true, signal } = options;
+  checkConsumerName(group);
+  if (typeof create !== "boolean") throw mustBe("create", "true or false", create);
+  const codec = ports.codecOf(options.schema);
+  const { retention, backlogBytesMax } = options;
+  const given = topicChangeOf(topic, { retention, backlogBytesMax });
+  const { ms = limits.queueRetentionMs, keepUnfinished = true, bytes } = retention ?? {};
+  const wanted = { priorities: true, retention: { ms, keepUnfinished, bytes }, backlogBytesMax };
+
+  const admin = new Admin(ports.admin);
+  const existing = await findOrCreate(ports, admin, topic, create && wanted, signal);
+  const difference = existing && topicDifference(topicChangeOf(topic, wanted), existing);
+  if (existing !== undefined && difference !== undefined) {
+    if (topicDifference(given, existing) === undefined) ports.admin.warnings.once(difference);
+    else reportIgnored({ ports, topic }, difference);
+  }
+  if (create) {
+    await admin.createGroup(group, { topic, signal }).catch((error: unknown) => {
+      // A client that only adds jobs needs no group. The first worker creates it.
+      if (!hasCode(error, "PERMISSION_DENIED")) throw error;
+    });
+  }
+  const isPrioritized =
+    existing === undefined ||
+    hasPriorities({ settings: existing.settings, partitionCount: existing.partitions.length });
+  return new Queue({ ports, admin, topic, group, codec, hasPriorities: isPrioritized });
+}
+
+/** Returns undefined if it has created the topic. Looking first lets clients without `administer` open a queue. */
+async function findOrCreate(
+  ports: QueuePorts,
+  admin: Admin,
+  topic: string,
+  wanted: CreateTopicOptions | false,
+  signal: AbortSignal | undefined,
+): Promise<TopicInfo | undefined> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await ports.admin.describeTopic(topic, signal);
+    } catch (error) {
+      if (!hasCode(error, "UNKNOWN_LOG")) throw error;
+      if (wanted === false) {
+        throw missing(topic, error, "check its name, or open it without create: false");
+      }
+    }
+    try {
+      await admin.createTopic(topic, { ...wanted, signal });
+      return undefined;
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      if (error.code === "PERMISSION_DENIED") {
+        const advice = 'creating it needs the permission "administer", which this client lacks';
+        throw missing(topic, error, advice);
+      }
+      // Another process has created the topic meanwhile, or the outcome of this call is unknown.
+      const mayExist = error.code === "TOPIC_EXISTS" || (error.retryable && !error.notAppended);
+      if (!mayExist || attempt === limits.retryAttemptsMax) throw error;
+      // The server that describes the topic can lag.
+      if (attempt > 1) await pause(attempt * limits.retryDelayMsMin, signal);
+    }
+  }
+}
+
+function missing(topic: string, cause: ProglogError, advice: string): ProglogError {
+  const message = `the queue "${topic}" does not exist: ${advice}`;
+  return new ProglogError(cause.code, message, { cause, details: cause.details });
+}

@@ -1,0 +1,42 @@
+/** What a queue needs from its client, and the state that its parts share. */
+import { ProglogError } from "#base";
+import type { Admin } from "../admin/admin.ts";
+import type { JobPorts } from "../jobs/topic-jobs.ts";
+import type { OutputCodec } from "../worker/output-codecs.ts";
+import type { WorkerPorts } from "../worker/ports.ts";
+
+export interface QueueCodec extends Pick<OutputCodec, "headersOf"> {
+  /** Throws or rejects for invalid data. */
+  encode(data: unknown): Uint8Array | Promise<Uint8Array>;
+  decode(bytes: Uint8Array): unknown;
+}
+
+export interface QueuePorts extends JobPorts {
+  readonly worker: WorkerPorts;
+  /** Returns the codec for the `schema` option, which can be undefined. */
+  codecOf(schema: unknown): QueueCodec;
+}
+
+export interface QueueContext {
+  readonly ports: QueuePorts;
+  readonly admin: Admin;
+  readonly topic: string;
+  readonly group: string;
+  readonly codec: QueueCodec;
+  /** False for a topic that was created without priorities, and then opened as a queue. */
+  readonly hasPriorities: boolean;
+}
+
+/** The contexts of queue objects, for a handler's `add`. */
+export const contexts: WeakMap<object, QueueContext> = new WeakMap();
+
+/** Warns about input that a queue ignores. With a test server's `failOnError`, it also fails the test. */
+export function reportIgnored(
+  { ports, topic }: Pick<QueueContext, "ports" | "topic">,
+  text: string,
+  key: string = text,
+): void {
+  ports.admin.warnings.once(text, key);
+  const error = new ProglogError("INVALID_ARGUMENT", text);
+  ports.worker.testServer?.()?.onUnhandled?.(`the queue "${topic}"`, error, () => text);
+}

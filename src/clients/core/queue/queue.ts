@@ -1,0 +1,516 @@
+import {
+  checkArray,
+  describeValue,
+  hasCode,
+  limits,
+  PRIORITIES,
+  ProglogError,
+  recordBytes,
+  rejected,
+} from "#base";
+import type { ClosableStream, RecordInput, ScheduleChange, ScheduleResult } from "#base";
+import type { SignalOptions } from "../admin/options.ts";
+import { isDelayedJob, type JobDetails } from "../jobs/job-reports.ts";
+import type { JobCounts, JobReference, WaitForJobOptions } from "../jobs/job-types.ts";
+import { PendingCalls, type RescheduleOptions } from "../pending.ts";
+import { streamOf } from "../reads.ts";
+import { delayOf } from "../schedule.ts";
+import { isTemporary } from "../temporary-failure.ts";
+import { outputCodecs } from "../worker/output-codecs.ts";
+import { HandledJob } from "./active-job.ts";
+import { givenId, idOf, referenceOfId } from "./job-ids.ts";
+import { checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
+import { fieldsOf, JOB_OPTIONS, type JobFields } from "./new-jobs.ts";
+import { contexts, type QueueContext } from "./ports.ts";
+import type {
+  ActiveJob,
+  AddedJob,
+  AddOptions,
+  CancelAllOptions,
+  NewJob,
+  QueueJob,
+  QueueJobReference,
+  QueueListOptions,
+  QueueSchedule,
+  QueueScheduleOptions,
+  QueueWorker,
+  WorkOptions,
+} from "./types.ts";
+import { startWorker } from "./work.ts";
+
+const SIGNAL = { signal: true } as const;
+const ADD_OPTIONS = { ...JOB_OPTIONS, ...SIGNAL };
+const ITEM_OPTIONS = { data: true, ...JOB_OPTIONS } as const;
+const STATE_OPTIONS = { state: true, ...SIGNAL } as const;
+const LISTED = ["waiting", "delayed", "active", "retrying", "finished", "dead"];
+
+/** Which job each returned object stands for. */
+const returnedJobs = new WeakMap<object, { topic: string; reference: JobReference }>();
+
+interface NamedJob {
+  readonly id: string;
+  /** Undefined if no job can have the id. */
+  readonly reference: JobReference | undefined;
+  /** Whether the caller has passed a job, and not just an id. */
+  readonly isExact: boolean;
+}
+
+/**
+ * A job queue, returned by `client.queue()`. It is a topic with one worker group, so the console and the command line
+ * work on it too. Adding jobs needs the permission `produce`, as do changes to delayed jobs and schedules. The other
+ * calls need `consume`, and those for dead jobs also need it for the dead-letter queue.
+ *
+ * @example
+ * ```ts
+ * const mail = await client.queue<{ to: string }>("mail");
+ * const { id } = await mail.add({ to: "ada" }, { priority: "high" });
+ * await using worker = mail.work((job) => console.log(job.data.to));
+ * const { state } = await mail.wait(id, { timeoutMs: 10_000 });
+ * ```
+ */
+export class Queue<Input = unknown, Output = Input> {
+  /** The name of the queue and its topic. */
+  readonly name: string;
+  /** The consumer group that the workers share. */
+  readonly group: string;
+  readonly #queue: QueueContext;
+  readonly #pending: PendingCalls;
+
+  /** @private Use `client.queue`. */
+  constructor(queue: QueueContext) {
+    const { ports, topic, codec } = queue;
+    this.name = topic;
+    this.group = queue.group;
+    this.#queue = queue;
+    this.#pending = new PendingCalls(ports.admin, topic);
+    contexts.set(this, queue);
+    outputCodecs.set(queue, { ...codec, topic, partition: undefined });
+  }
+
+  /**
+   * Adds a job, and resolves once it is durable. If an unfinished job has its id, nothing is added. Concurrent calls
+   * share a request. The client retries through a leader change, and never adds the job twice.
+   *
+   * @throws `INVALID_ARGUMENT` for invalid data or options.
+   * @throws `RECORD_TOO_LARGE` if the job exceeds 960 KiB.
+   * @throws `RESOURCE_EXHAUSTED` at `backlogBytesMax`, or if the server has no memory for more unfinished jobs.
+   * @example
+   * ```ts
+   * const mail = await client.queue<{ to: string }>("mail");
+   * const { duplicate } = await mail.add({ to: "ada" }, { id: "remind-ada", delayMs: 60_000 });
+   * ```
+   */
+  add(data: Input, options?: AddOptions & SignalOptions): Promise<AddedJob>;
+  async add(data: Input, ...rest: [(AddOptions & SignalOptions)?]): Promise<AddedJob> {
+    const queue = this.#queue;
+    const [options = {}] = rest;
+    checkNotNamed(data, rest, ADD_OPTIONS);
+    this.#check("add()", options, ADD_OPTIONS);
+    const fields = fieldsOf(queue, options);
+    const value = queue.codec.encode(data);
+    const change = this.#changeOf(ArrayBuffer.isView(value) ? value : await value, fields);
+    const [result] = await queue.ports.changes.submit(queue, [change], options.signal);
+    return addedJob(fields.jobId, result as ScheduleResult);
+  }
+
+  /**
+   * Adds jobs in order, and resolves with one result for each. Each 1,000 jobs or 1 MiB are added atomically.
+   *
+   * If the call fails, `details.added` of the error is the number of leading jobs that are known to be added, including
+   * duplicates. After a timeout or a lost connection, the next batch may have been added too.
+   *
+   * @example
+   * ```ts
+   * const mail = await client.queue<{ to: string }>("mail");
+   * await mail.addAll([{ data: { to: "ada" }, priority: "high" }, { data: { to: "alan" } }]);
+   * ```
+   */
+  async addAll(jobs: readonly NewJob<Input>[], options: SignalOptions = {}): Promise<AddedJob[]> {
+    const queue = this.#queue;
+    const added: AddedJob[] = [];
+    let changes: ScheduleChange[] = [];
+    let bytes = 0;
+    const flush = async (): Promise<void> => {
+      const results = await queue.ports.changes.submit(queue, changes, options.signal);
+      for (const [at, { jobId: id = "" }] of changes.entries()) {
+        added.push(addedJob(id, results[at] as ScheduleResult));
+      }
+      changes = [];
+      bytes = 0;
+    };
+    try {
+      this.#check("addAll()", options);
+      checkArray("the jobs", jobs, "addAll([{ data }])");
+      // The caller may change its array while this call waits for the server.
+      for (const job of Array.from(jobs)) {
+        if (changes.length === limits.scheduleChangesMax) await flush();
+        this.#check("addAll()", job, ITEM_OPTIONS);
+        const fields = fieldsOf(queue, job);
+        const value = queue.codec.encode(job.data);
+        const change = this.#changeOf(ArrayBuffer.isView(value) ? value : await value, fields);
+        const size = recordBytes(change.record as RecordInput);
+        if (bytes + size > limits.queueBatchBytesMax && changes.length > 0) await flush();
+        changes.push(change);
+        bytes += size;
+      }
+      if (changes.length > 0) await flush();
+      return added;
+    } catch (caught) {
+      const cause = ProglogError.from(caught);
+      const { code, message, notAppended } = cause;
+      const details = { ...cause.details, added: String(added.length) };
+      const text = added.length === 0 ? message : `after adding ${added.length} jobs: ${message}`;
+      throw new ProglogError(code, text, {
+        cause,
+        details,
+        notAppended: notAppended && added.length === 0,
+      });
+    }
+  }
+
+  /**
+   * Starts a worker, which calls the handler for each job. A job is finished when the handler returns, and is retried
+   * if it throws. A job can run again after a crash, so make the handler idempotent. A job with invalid data dies
+   * without reaching the handler, and goes to `onError`.
+   *
+   * @throws `INVALID_ARGUMENT` for an invalid option.
+   * @example
+   * ```ts
+   * const mail = await client.queue<{ to: string }>("mail");
+   * const worker = mail.work((job) => console.log(job.data.to), { concurrency: 5, attempts: 3 });
+   * process.once("SIGTERM", () => void worker.close());
+   * await worker.done;
+   * ```
+   */
+  work(
+    handler: (job: ActiveJob<Output>) => unknown,
+    options: WorkOptions<Output> = {},
+  ): QueueWorker {
+    return startWorker(this.#queue, handler, options);
+  }
+
+  /**
+   * Returns a job, or undefined if its id is unused or forgotten. The id of a finished or cancelled job is remembered
+   * for a day, or until its room is needed.
+   *
+   * @example
+   * ```ts
+   * const job = await (await client.queue("mail")).get("remind-ada");
+   * console.log(job?.state, job?.error);
+   * ```
+   */
+  async get(
+    job: QueueJobReference,
+    options: SignalOptions = {},
+  ): Promise<QueueJob<Output> | undefined> {
+    this.#check("get()", options);
+    const { id, reference, isExact } = this.#named(job);
+    if (reference === undefined) return undefined;
+    const found = await this.#details(reference, options.signal);
+    const isRemembered = reference.jobId !== undefined && found.offset !== undefined;
+    const exists = found.state !== "unknown" || found.record !== undefined || isRemembered;
+    return exists || isExact ? this.#jobOf(found, id, reference) : undefined;
+  }
+
+  /**
+   * Resolves with a job once it is `finished`, `dead` or `cancelled`, so check its `state`. For an unused or forgotten id,
+   * that is `unknown`.
+   *
+   * @throws `DEADLINE_EXCEEDED` after `timeoutMs`. The job continues.
+   */
+  async wait(job: QueueJobReference, options: WaitForJobOptions = {}): Promise<QueueJob<Output>> {
+    const queue = this.#queue;
+    this.#check("wait()", options, { timeoutMs: true, ...SIGNAL });
+    const { id, reference } = this.#named(job);
+    if (reference === undefined) return { id, state: "unknown" };
+    const { timeoutMs, signal } = options;
+    const ended = await queue.ports.jobs.wait(queue, this.group, reference, { timeoutMs, signal });
+    const isNamed = (ended.offset ?? ended.receipt) !== undefined;
+    if (!isNamed) return this.#jobOf(ended, id, reference);
+    const { record, priority, addedAt } = await this.#details(ended, signal);
+    // Keep the state in which the job has ended, even if it was redriven since.
+    return this.#jobOf({ record, priority, addedAt, ...ended } as JobDetails, id, reference);
+  }
+
+  /**
+   * Lists the jobs in one state. Finished jobs come latest first, and the others oldest first within a priority. It reads
+   * in pages, so a job whose state changes meanwhile can be missed or repeated. Discarded jobs are not listed.
+   *
+   * @example
+   * ```ts
+   * const mail = await client.queue("mail");
+   * for await (const job of mail.list({ state: "dead" })) console.log(job.id, job.error);
+   * ```
+   */
+  list(options: QueueListOptions): ClosableStream<QueueJob<Output>> {
+    return streamOf({ ...options }, (signal) => this.#listed(options, signal));
+  }
+
+  /** Counts the jobs in each unfinished state, and the dead ones. Its cost does not grow with the backlog. */
+  async counts(options: SignalOptions = {}): Promise<JobCounts> {
+    this.#check("counts()", options);
+    return this.#queue.ports.jobs.counts(this.name, this.group, { signal: options.signal });
+  }
+
+  /**
+   * Stops a job that is waiting, delayed or retrying, or discards a dead one. Resolves with whether it did. A discarded
+   * job stays `dead` in `get`, but is neither listed nor counted, and cannot be retried.
+   */
+  async cancel(job: QueueJobReference, options: SignalOptions = {}): Promise<boolean> {
+    const queue = this.#queue;
+    this.#check("cancel()", options);
+    const { reference } = this.#named(job);
+    const { signal } = options;
+    if (reference === undefined) return false;
+    if (await this.#change("CancelJob", reference, signal)) return true;
+    const found = await queue.ports.jobs.state(queue, this.group, reference, signal);
+    if (found.state !== "dead") return false;
+    const discard = [{ from: found.letterOffset, to: found.letterOffset + 1 }];
+    const change = { topic: this.name, discard, signal };
+    return (await queue.admin.changeGroup(this.group, change)).discarded > 0;
+  }
+
+  /**
+   * Redrives a dead job, which gets all its attempts again, or makes a retrying or delayed one due now. Resolves with
+   * whether it did.
+   */
+  async retry(job: QueueJobReference, options: SignalOptions = {}): Promise<boolean> {
+    const queue = this.#queue;
+    this.#check("retry()", options);
+    const { reference } = this.#named(job);
+    const { signal } = options;
+    if (reference === undefined) return false;
+    const release = (): Promise<boolean> =>
+      this.#pending.reschedule(reference, { delayMs: 0, signal });
+    try {
+      if (await this.#change("RetryJob", reference, signal)) return true;
+    } catch (error) {
+      // Releasing a delayed job needs only `produce`, and the other cases only `consume`.
+      if (hasCode(error, "PERMISSION_DENIED") && (await release().catch(() => false))) return true;
+      throw error;
+    }
+    const found = await queue.ports.jobs.state(queue, this.group, reference, signal);
+    return isDelayedJob(found) && found.offset === undefined && release();
+  }
+
+  /** Moves a job that was added with a delay, and is not yet due. Resolves with whether it did. */
+  async reschedule(job: QueueJobReference, options: RescheduleOptions): Promise<boolean> {
+    this.#check("reschedule()", options, { delayMs: true, at: true, ...SIGNAL });
+    const { reference } = this.#named(job);
+    return reference !== undefined && this.#pending.reschedule(reference, options);
+  }
+
+  /**
+   * Stops all jobs in one state, and resolves with their number. Dead jobs are discarded. Running jobs and schedules are
+   * left alone. A call that fails midway has stopped some jobs.
+   */
+  async cancelAll(options: CancelAllOptions): Promise<number> {
+    this.#check("cancelAll()", options, STATE_OPTIONS);
+    const { state, signal } = options;
+    const { jobs } = this.#queue.ports;
+    return this.#inGroup(signal, () => jobs.cancelAll(this.name, this.group, { state, signal }));
+  }
+
+  /** Redrives all dead jobs, and resolves with their number. */
+  async retryAll(options: SignalOptions = {}): Promise<number> {
+    this.#check("retryAll()", options);
+    const { signal } = options;
+    const { admin, topic } = this.#queue;
+    const redrive = () => admin.redriveGroup(this.group, { topic, signal });
+    return (await this.#inGroup(signal, redrive)).records;
+  }
+
+  /** Stops all workers from taking jobs, until `resume()`. Running jobs continue, and you can still add jobs. */
+  pause(options: SignalOptions = {}): Promise<void> {
+    return this.#setPaused("pause()", true, options);
+  }
+
+  /** Lets the workers take jobs again. */
+  resume(options: SignalOptions = {}): Promise<void> {
+    return this.#setPaused("resume()", false, options);
+  }
+
+  /**
+   * Adds a job with this data at each time that `cron` matches. It replaces a schedule with the same id, so every process
+   * can call it at startup. Schedules have their own ids, which the calls for jobs do not take.
+   *
+   * @throws `INVALID_ARGUMENT` for invalid data or options.
+   * @example
+   * ```ts
+   * const reports = await client.queue<{ kind: string }>("reports");
+   * await reports.schedule("nightly", { kind: "sales" }, { cron: "0 3 * * *", overlap: "skip" });
+   * ```
+   */
+  async schedule(
+    id: string,
+    data: Input,
+    options: QueueScheduleOptions & SignalOptions,
+  ): Promise<{ readonly id: string; readonly nextAt: Date }> {
+    const queue = this.#queue;
+    if (Object.hasOwn(Object(data) as object, "pattern") && !("cron" in Object(options))) {
+      throw rejected("schedule() takes (id, data, { cron }), not (id, { pattern }, template)");
+    }
+    this.#check("schedule()", options, { cron: true, timeZone: true, overlap: true, ...SIGNAL });
+    const { cron, timeZone, overlap, signal } = options;
+    if (typeof cron !== "string") {
+      throw rejected(`cron must be a string such as "0 3 * * *", not ${describeValue(cron)}`);
+    }
+    const record = {
+      value: await queue.codec.encode(data),
+      headers: queue.codec.headersOf(undefined),
+    };
+    const rule = { id, cron, timeZone, overlap, signal };
+    return { id, nextAt: (await queue.ports.changes.produce(queue, record, rule)).at };
+  }
+
+  /** Deletes a schedule, and resolves with whether it existed. The jobs that it has added stay. */
+  async unschedule(id: string, options: SignalOptions = {}): Promise<boolean> {
+    this.#check("unschedule()", options);
+    return this.#pending.unschedule(id, options.signal);
+  }
+
+  /** Lists the schedules, in the order of their next times. */
+  schedules(options: SignalOptions = {}): ClosableStream<QueueSchedule<Output>> {
+    return streamOf({ ...options }, (signal) => this.#schedules(options, signal));
+  }
+
+  async *#schedules(
+    options: SignalOptions,
+    signal: AbortSignal,
+  ): AsyncGenerator<QueueSchedule<Output>, void, undefined> {
+    this.#check("schedules()", options);
+    for await (const { id } of this.#queue.admin.schedules(this.name, { signal })) {
+      // The list has only the start of each value.
+      const found = await this.#pending.get(id, { signal });
+      if (found?.cron === undefined) continue;
+      const { cron, timeZone, overlap, at: nextAt, problem } = found;
+      const data = await this.#dataOf(found.value);
+      yield defined({ id, data, cron, timeZone, overlap, nextAt, problem });
+    }
+  }
+
+  async *#listed(
+    options: QueueListOptions,
+    signal: AbortSignal,
+  ): AsyncGenerator<QueueJob<Output>, void, undefined> {
+    this.#check("list()", options, STATE_OPTIONS);
+    const { state } = options;
+    if (!LISTED.includes(state)) {
+      throw rejected(`state must be one of ${LISTED.join(", ")}, not ${describeValue(state)}`);
+    }
+    const query =
+      state === "waiting" || state === "delayed"
+        ? ({ state: "waiting", only: state === "waiting" ? "queued" : state } as const)
+        : { state };
+    for await (const job of this.#queue.ports.jobs.list(this.name, this.group, query, signal)) {
+      yield await this.#jobOf(job, idOf(job), job);
+    }
+  }
+
+  #check(call: string, options: unknown, known: Names = SIGNAL): void {
+    checkQueueOptions(this.#queue, call, options, known);
+  }
+
+  #named(job: QueueJobReference): NamedJob {
+    const id = givenId(job);
+    const exact = typeof job === "object" ? this.#exactly(job) : undefined;
+    const partitionsMax = this.#queue.hasPriorities ? PRIORITIES.length : limits.topicPartitionsMax;
+    return {
+      id,
+      reference: exact ?? referenceOfId(id, partitionsMax),
+      isExact: exact !== undefined,
+    };
+  }
+
+  #exactly(job: object): JobReference | undefined {
+    const known = returnedJobs.get(job);
+    return known?.topic === this.name ? known.reference : HandledJob.positionOf(job, this.name);
+  }
+
+  #changeOf(value: Uint8Array, fields: JobFields): ScheduleChange {
+    const { ports, codec } = this.#queue;
+    const { jobId, partition, key, headers } = fields;
+    const { delayMs, atMs } = delayOf(fields);
+    const record = ports.changes.inBytes({ value, key, headers: codec.headersOf(headers) });
+    return { record, partition, delayMs, atMs, jobId, callToken: ports.changes.newToken() };
+  }
+
+  #details(job: JobReference, signal: AbortSignal | undefined): Promise<JobDetails> {
+    return this.#queue.ports.jobs.details(this.#queue, this.group, job, signal);
+  }
+
+  /** `id` and `asked` stand in if the server cannot name the job. */
+  async #jobOf(found: JobDetails, id: string, asked: JobReference): Promise<QueueJob<Output>> {
+    const { record, jobId, partition, offset, receipt } = found;
+    const { priority, attempts, progress, error, nextAttemptAt, addedAt } = found;
+    const job: QueueJob<Output> = defined({
+      id: jobId === undefined ? id : idOf(found),
+      state: isDelayedJob(found) ? "delayed" : found.state,
+      data: await this.#dataOf(record?.value),
+      priority,
+      key: record?.key ? record.keyText() : undefined,
+      attempts,
+      progress,
+      error,
+      nextAttemptAt,
+      addedAt,
+    });
+    const exact = (offset ?? receipt) === undefined ? asked : { partition, offset, receipt };
+    returnedJobs.set(job, { topic: this.name, reference: exact });
+    return job;
+  }
+
+  async #dataOf(bytes: Uint8Array | null | undefined): Promise<Output | undefined> {
+    try {
+      return bytes ? ((await this.#queue.codec.decode(bytes)) as Output) : undefined;
+    } catch (cause) {
+      // One invalid job must not hide the others, or its own state.
+      if (!isTemporary(cause)) return undefined;
+      throw new ProglogError("UNAVAILABLE", ProglogError.from(cause).message, { cause });
+    }
+  }
+
+  #change(
+    method: "CancelJob" | "RetryJob",
+    job: JobReference,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean> {
+    const queue = this.#queue;
+    return this.#inGroup(signal, () =>
+      queue.ports.jobs.change(method, queue, this.group, job, { signal }),
+    );
+  }
+
+  async #setPaused(call: string, paused: boolean, options: SignalOptions): Promise<void> {
+    this.#check(call, options);
+    const { signal } = options;
+    const { admin, topic } = this.#queue;
+    const change = () =>
+      this.#inGroup(signal, () => admin.changeGroup(this.group, { topic, paused, signal }));
+    await change().catch((error: unknown) => {
+      // The client does not repeat a change whose outcome is unknown, but this one is idempotent.
+      if (error instanceof ProglogError && error.retryable && !error.notAppended) return change();
+      throw error;
+    });
+  }
+
+  /** Creates the group if a call needs it. It is missing if only producers have opened the queue. */
+  async #inGroup<T>(signal: AbortSignal | undefined, call: () => Promise<T>): Promise<T> {
+    try {
+      return await call();
+    } catch (error) {
+      if (!hasCode(error, "UNKNOWN_GROUP")) throw error;
+      await this.#queue.admin.createGroup(this.group, { topic: this.name, signal });
+      return call();
+    }
+  }
+}
+
+function addedJob(id: string, { duplicate, heldBy }: ScheduleResult): AddedJob {
+  return heldBy ? { id, duplicate, heldBy } : { id, duplicate };
+}
+
+/** Removes the fields that are undefined. */
+function defined<T extends object>(fields: { readonly [Name in keyof T]: T[Name] | undefined }): T {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as T;
+}

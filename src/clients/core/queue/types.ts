@@ -1,0 +1,242 @@
+/** The public types of `client.queue()`. */
+import type { CancellableState, Priority, RetentionLimit } from "#base";
+import type { SignalOptions, TopicRetention } from "../admin/options.ts";
+import type {
+  ConsumerCloseOptions,
+  ConsumerOptions,
+  RunOptions,
+} from "../worker/consumer-types.ts";
+
+/** The options of `client.queue()`. They apply only if the call creates the queue. */
+export interface QueueSettings extends SignalOptions {
+  /**
+   * The consumer group that the queue's workers share.
+   * @defaultValue `<name>-workers`, with hyphens for any dots
+   */
+  readonly group?: string | undefined;
+  /**
+   * How long finished jobs are kept. Unfinished jobs stay until they end, unless you set `keepUnfinished: false`.
+   * @defaultValue one week
+   */
+  readonly retention?: TopicRetention | undefined;
+  /**
+   * While the unfinished jobs are larger than this, `add` rejects with `RESOURCE_EXHAUSTED`.
+   * @defaultValue no limit
+   */
+  readonly backlogBytesMax?: RetentionLimit | undefined;
+  /**
+   * If false, a missing queue is an error, and is not created.
+   * @defaultValue `true`
+   */
+  readonly create?: boolean | undefined;
+}
+
+/** Exponential backoff: the delay after a failure doubles from `delayMsMin` to `delayMsMax`, with up to 20% jitter. */
+export interface Backoff {
+  readonly delayMsMin?: number | undefined;
+  readonly delayMsMax?: number | undefined;
+}
+
+/** Makes BullMQ's options type errors, even in an object that is not a literal. */
+export type WithoutBullMq<Name extends string> = { readonly [Each in Name]?: never };
+
+/** The options of one job. */
+export interface AddOptions extends WithoutBullMq<
+  "jobId" | "delay" | "repeat" | "removeOnComplete" | "removeOnFail"
+> {
+  /**
+   * Up to 256 bytes. While a job with this id is unfinished, another one is not added. Ids that begin with `proglog:`
+   * are reserved.
+   * @defaultValue a random UUID
+   */
+  readonly id?: string | undefined;
+  /**
+   * Workers get the most urgent waiting job first.
+   * @defaultValue `"normal"`
+   */
+  readonly priority?: Priority | undefined;
+  /** Jobs with the same key run one at a time, and in order if they have the same priority. */
+  readonly key?: string | undefined;
+  /** The job waits this long, up to 366 days. A negative delay means now. */
+  readonly delayMs?: number | undefined;
+  /** The job waits until this time, by the leader's clock. A number is in milliseconds since 1970. */
+  readonly at?: Date | number | undefined;
+  /**
+   * The number of failures after which the job is dead. It can be higher or lower than the worker's. A redriven job
+   * gets as many again.
+   * @defaultValue the worker's `attempts`
+   */
+  readonly attempts?: number | undefined;
+  /** @defaultValue the worker's `backoff` */
+  readonly backoff?: Backoff | undefined;
+}
+
+/** An item of `addAll()`. */
+export interface NewJob<Data> extends AddOptions, WithoutBullMq<"name" | "opts"> {
+  readonly data: Data;
+}
+
+export interface AddedJob {
+  readonly id: string;
+  /** True if nothing was added, because an unfinished job has this id. */
+  readonly duplicate: boolean;
+  /** For a duplicate in a topic with several groups: one that has not finished the job, if another one has. */
+  readonly heldBy?: string;
+}
+
+/**
+ * The last four states are _ended_. `delayed` includes postponed jobs. A job is `unknown` once the data that would show
+ * its outcome has been deleted.
+ */
+export type QueueJobState =
+  "waiting" | "delayed" | "active" | "retrying" | "finished" | "dead" | "cancelled" | "unknown";
+
+/**
+ * A job at the time of a call. Fields that are not known are absent. Passed to a call, this object means exactly this
+ * job, even after its id is reused. A copy means the newest job with the id.
+ */
+export interface QueueJob<Data> {
+  /** A job that was added without an id, such as one from a schedule, gets one that begins with `proglog:`. */
+  readonly id: string;
+  readonly state: QueueJobState;
+  /** Absent once the job is deleted, or if the data is not valid JSON or does not match the queue's `schema`. */
+  readonly data?: Data;
+  readonly priority?: Priority;
+  readonly key?: string;
+  /** The attempts so far, including a running one. Absent for a finished job. */
+  readonly attempts?: number;
+  /** For an active job: the last value that its handler passed to `progress()`. */
+  readonly progress?: unknown;
+  /** The last error. For a dead job, it needs the permission `consume` for the dead-letter queue. */
+  readonly error?: string;
+  /** For a delayed or retrying job: when it is due. */
+  readonly nextAttemptAt?: Date;
+  readonly addedAt?: Date;
+}
+
+/** An id, which means its newest job, or a job from `get`, `list`, `wait` or a handler, which means exactly that one. */
+export type QueueJobReference = string | { readonly id: string };
+
+export interface QueueListOptions extends SignalOptions {
+  readonly state: Exclude<QueueJobState, "cancelled" | "unknown">;
+}
+
+export interface CancelAllOptions extends SignalOptions {
+  readonly state: CancellableState;
+}
+
+export interface QueueScheduleOptions extends WithoutBullMq<"pattern" | "every" | "tz"> {
+  /** A five-field cron expression, such as `0 9 * * MON`. */
+  readonly cron: string;
+  /**
+   * The time zone of `cron`, such as `Europe/Berlin`.
+   * @defaultValue `"UTC"`
+   */
+  readonly timeZone?: string | undefined;
+  /** Skips an occurrence while the previous one is unfinished. By default, every occurrence adds a job. */
+  readonly overlap?: "skip" | undefined;
+}
+
+/** An item of `schedules()`. */
+export interface QueueSchedule<Data> {
+  readonly id: string;
+  /** Absent if it is not valid JSON, or does not match the queue's `schema`. */
+  readonly data?: Data;
+  readonly cron: string;
+  readonly timeZone?: string;
+  readonly overlap?: "skip";
+  /** When the next job is due. */
+  readonly nextAt: Date;
+  /** Why the last occurrence added no job. */
+  readonly problem?: string;
+}
+
+/** A queue, as `client.queue()` returns it. A handler's `add` infers the type of its data from this one's. */
+export interface TargetQueue<Input> {
+  readonly group: string;
+  readonly add: (data: Input) => Promise<AddedJob>;
+}
+
+/** The job that a handler gets. `postpone`, `reject` and `add` take effect when the handler returns. */
+export interface ActiveJob<Data> {
+  readonly id: string;
+  readonly data: Data;
+  readonly key: string | undefined;
+  readonly priority: Priority;
+  /** The attempt number, starting at 1. It increases after each failure, and after a worker has crashed with the job. */
+  readonly attempt: number;
+  /** Aborted when the lease is lost, or the handler or `close` times out. Another worker may then get the job. */
+  readonly signal: AbortSignal;
+  /**
+   * Reports up to 1 KiB of JSON, which `get` returns as `progress` while the job is active. Await the promise before
+   * you block the event loop. It never rejects: an invalid value only causes a warning.
+   */
+  readonly progress: (value: unknown) => Promise<void>;
+  /** Runs the job again after this delay of up to 7 days, without counting an attempt. A negative delay means now. */
+  readonly postpone: (delayMs: number) => void;
+  /** Makes the job dead, without further attempts. An `Error` also goes to `onError`. */
+  readonly reject: (reason?: string | Error) => void;
+  /**
+   * Adds a job to a queue in the same cluster, in the commit that finishes this one, and therefore exactly once. Nothing
+   * is added if the handler throws, postpones or rejects. This job's own id is a duplicate: use `postpone` to poll.
+   *
+   * @throws `INVALID_ARGUMENT` for invalid data or options.
+   */
+  readonly add: <Input>(
+    queue: TargetQueue<Input>,
+    data: NoInfer<Input>,
+    options?: AddOptions,
+  ) => { readonly id: string };
+}
+
+/** The options of `work()`: those of `consumer()` and `run()`, with these differences. */
+export interface WorkOptions<Data>
+  extends
+    Omit<ConsumerOptions, "backoff">,
+    RunOptions,
+    WithoutBullMq<"limiter" | "removeOnComplete" | "removeOnFail"> {
+  /**
+   * The maximum number of concurrent handlers, from 0 to 1,000.
+   * @defaultValue 10
+   */
+  readonly concurrency?: number | undefined;
+  /**
+   * The number of failures after which a job is dead, unless it has its own. A job that keeps crashing its workers
+   * dies even with `Infinity`.
+   * @defaultValue 10
+   */
+  readonly attempts?: number | undefined;
+  /**
+   * The delay after a failure, unless the job has its own `backoff`. A function returns milliseconds, up to 7 days.
+   * It is not called if the server rejects the jobs that a handler has added; the default applies then.
+   * @defaultValue 1 s to 5 min
+   */
+  readonly backoff?: Backoff | ((job: ActiveJob<Data>, error: Error) => number) | undefined;
+  /**
+   * Called once a job's death has committed, in the worker that ran its last attempt. `close()` waits for it.
+   *
+   * It runs at most once, so do not rely on it alone: `list({ state: "dead" })` has every dead job. It misses a job that
+   * dies by crashing its workers, has invalid data, is skipped by an operator, or is redriven within moments. It also
+   * misses a death if this process stops or loses its connection first.
+   */
+  readonly onDead?: ((job: ActiveJob<Data>, error: Error) => unknown) | undefined;
+}
+
+/** A running worker, returned by `queue.work()`. */
+export interface QueueWorker extends AsyncDisposable {
+  /**
+   * The maximum number of concurrent handlers. You can assign 0 to 1,000 at any time. Running jobs continue, so 0 pauses
+   * this worker once they have ended.
+   */
+  concurrency: number;
+  /**
+   * Resolves once the worker is closed. Rejects for a fatal error, such as `PERMISSION_DENIED` or a deleted queue. If
+   * nothing awaits this promise by then, the error is emitted as a warning.
+   */
+  readonly done: Promise<void>;
+  /**
+   * Shuts down gracefully: stops taking jobs, waits for running handlers, and commits their results. If you call it from
+   * a handler, it returns before the shutdown is complete.
+   */
+  close(options?: ConsumerCloseOptions): Promise<void>;
+}

@@ -1,0 +1,230 @@
+/** Runs a queue's handler in a `GroupConsumer`. */
+import { hasCode, isError, limits, printable, ProglogError } from "#base";
+import type { ConsumerOrder } from "#base";
+import { LazyPromise } from "../lazy-promise.ts";
+import { isTemporary, notDecoded, notValid } from "../temporary-failure.ts";
+import type { Delivery } from "../worker/consumer-types.ts";
+import { describeError } from "../worker/error-text.ts";
+import { GroupConsumer } from "../worker/group-consumer.ts";
+import {
+  ATTEMPTS_MAX,
+  checkFunction,
+  checkRetries,
+  checkWhole,
+  CONSUMER_OPTIONS,
+  mustBe,
+  RUN_OPTIONS,
+  settingsOf,
+} from "../worker/options.ts";
+import type { WorkerPorts } from "../worker/ports.ts";
+import type { RetryLimits, RetryRules } from "../worker/retry-rules.ts";
+import { HandledJob, positionOf } from "./active-job.ts";
+import { checkQueueOptions } from "./mistakes.ts";
+import { retriesOf } from "./new-jobs.ts";
+import { type QueueContext, reportIgnored } from "./ports.ts";
+import type { ActiveJob, QueueWorker, WorkOptions } from "./types.ts";
+
+const OPTIONS = { ...CONSUMER_OPTIONS, ...RUN_OPTIONS, onDead: true } as const;
+
+export function startWorker<Data>(
+  queue: QueueContext,
+  handler: (job: ActiveJob<Data>) => unknown,
+  options: WorkOptions<Data>,
+): QueueWorker {
+  checkFunction("the handler passed to work()", handler);
+  checkQueueOptions(queue, "work()", options, OPTIONS);
+  const { attempts = limits.attemptsDefault, backoff, onDead, from, order } = options;
+  const range = typeof backoff === "function" ? undefined : backoff;
+  checkRetries({ attempts, backoff: range });
+  if (onDead !== undefined) checkFunction("onDead", onDead);
+  if (from !== undefined && from !== "start") {
+    reportIgnored(
+      queue,
+      'work() ignores "from": to skip jobs, use cancelAll({ state: "waiting" })',
+    );
+  }
+  const own = Object.entries(options).filter(([name]) => CONSUMER_OPTIONS[name] === true);
+  // With unlimited attempts, the server would never give up on a job that crashes its workers.
+  const settings = { attempts: Math.min(attempts, ATTEMPTS_MAX), backoff: range, from: undefined };
+  const consumer = new GroupConsumer(withOrder(queue, order), queue.topic, queue.group, {
+    ...Object.fromEntries(own),
+    ...settings,
+  });
+
+  const jobs = new JobRunner(queue, handler, options, settingsOf(settings, "run"));
+  const { timeoutMs, perKey } = options;
+  let { concurrency = limits.concurrencyDefault } = options;
+  checkWhole("concurrency", concurrency, 0, limits.workLeasesMax);
+  const outcome = consumer.runJobs(jobs.handle, { concurrency, timeoutMs, perKey }, jobs);
+  let isAwaited = false;
+  outcome.catch((error: unknown) => {
+    if (isAwaited) return;
+    const reason = printable(describeError(error));
+    queue.ports.worker.warn(`a worker of the queue "${queue.topic}" has stopped: ${reason}`);
+  });
+  return {
+    get concurrency(): number {
+      return concurrency;
+    },
+    set concurrency(count: number | undefined) {
+      checkWhole("concurrency", count ?? null, 0, limits.workLeasesMax);
+      concurrency = count as number;
+      consumer.resize(concurrency);
+    },
+    done: new LazyPromise(() => {
+      isAwaited = true;
+      return outcome;
+    }),
+    close: (closing) => consumer.close(closing),
+    [Symbol.asyncDispose]: () => consumer.close(),
+  };
+}
+
+/**
+ * `queue()` creates the group before any worker has chosen an order. So a worker changes the order before its first
+ * call, if the group has not handled anything. Otherwise, that call reports the conflict.
+ */
+function withOrder(queue: QueueContext, order: ConsumerOrder = "key"): WorkerPorts {
+  const { ports, admin, topic, group } = queue;
+  if (order === "key") return ports.worker;
+  const adopt = async (): Promise<void> => {
+    const { topics, partitions } = await admin.describeGroup(group);
+    const own = topics.find((each) => each.topic === topic);
+    const hasBegun = partitions.some((each) => each.topic === topic && Boolean(each.committed));
+    if (own === undefined || own.order === order || own.lanes.length > 0 || hasBegun) return;
+    await admin.resetGroup(group, { topic, order });
+  };
+  let adopted: Promise<void> | undefined;
+  return {
+    ...ports.worker,
+    async work(request, signal) {
+      await (adopted ??= adopt().catch(() => undefined));
+      return ports.worker.work(request, signal);
+    },
+  };
+}
+
+/** Decodes jobs for the handler, and decides what follows their failures. */
+class JobRunner<Data> implements RetryRules {
+  readonly #queue: QueueContext;
+  readonly #handler: (job: ActiveJob<Data>) => unknown;
+  readonly #backoff: WorkOptions<Data>["backoff"];
+  readonly #limits: RetryLimits;
+  readonly afterFailure: RetryRules["afterFailure"];
+
+  constructor(
+    queue: QueueContext,
+    handler: (job: ActiveJob<Data>) => unknown,
+    { backoff, onDead }: WorkOptions<Data>,
+    defaults: RetryLimits,
+  ) {
+    this.#queue = queue;
+    this.#handler = handler;
+    this.#backoff = backoff;
+    this.#limits = defaults;
+    this.afterFailure =
+      onDead &&
+      (async (record, error, signal) => {
+        const job = jobOf<Data>(record);
+        if (job !== undefined && (await this.#hasDied(record, signal))) {
+          await onDead(job, asError(error));
+        }
+      });
+  }
+
+  readonly handle = (record: Delivery): unknown => {
+    let data: unknown;
+    try {
+      if (record.value === null) throw new Error("the record has no value");
+      data = this.#queue.codec.decode(record.value);
+    } catch (cause) {
+      rejectInvalid(record, cause);
+      return undefined;
+    }
+    // An `await` for every job would cost as much as decoding it.
+    if (typeof (data as Partial<PromiseLike<Data>> | null)?.then !== "function") {
+      return this.#run(record, data as Data);
+    }
+    return this.#runDecoded(record, data as PromiseLike<Data>);
+  };
+
+  async #runDecoded(record: Delivery, decoding: PromiseLike<Data>): Promise<void> {
+    let data: Data;
+    try {
+      data = await decoding;
+    } catch (cause) {
+      rejectInvalid(record, cause);
+      return;
+    }
+    await this.#run(record, data);
+  }
+
+  #run(record: Delivery, data: Data): unknown {
+    const job = new HandledJob(this.#queue, record, data);
+    (record as WithJob<Data>)[JOB] = job;
+    const handler = this.#handler;
+    return handler(job);
+  }
+
+  limitsOf(record: Delivery): RetryLimits | undefined {
+    const own = retriesOf(record);
+    if ((own.attempts ?? own.delayMsMin ?? own.delayMsMax) === undefined) return undefined;
+    const { attempts, delayMsMin = 0, delayMsMax = Infinity } = this.#limits;
+    return {
+      attempts: own.attempts ?? attempts,
+      delayMsMin: own.delayMsMin ?? Math.min(delayMsMin, own.delayMsMax ?? Infinity),
+      delayMsMax: own.delayMsMax ?? Math.max(delayMsMax, own.delayMsMin ?? 0),
+    };
+  }
+
+  delayMsAfter(record: Delivery, error: unknown): number | undefined {
+    const backoff = this.#backoff;
+    const job = jobOf<Data>(record);
+    if (typeof backoff !== "function" || job === undefined) return undefined;
+    const { delayMsMin, delayMsMax } = retriesOf(record);
+    if ((delayMsMin ?? delayMsMax) !== undefined) return undefined;
+    const ms: unknown = backoff(job, asError(error));
+    if (typeof ms !== "number" || Number.isNaN(ms)) {
+      throw mustBe("the result of backoff()", "a number of milliseconds", ms);
+    }
+    return Math.min(Math.max(0, Math.ceil(ms)), limits.laneDelayMsMax);
+  }
+
+  /** Only the server knows, because `attempt` also counts expired leases, and a result can be too late. */
+  async #hasDied(record: Delivery, signal: AbortSignal): Promise<boolean> {
+    const queue = this.#queue;
+    const { jobs } = queue.ports;
+    const position = positionOf(queue, record);
+    try {
+      let job = await jobs.state(queue, queue.group, position, signal);
+      // A job stays active until its dead letter is written.
+      if (job.state === "active" && job.attempts === record.attempt) {
+        job = await jobs.wait(queue, queue.group, position, { signal });
+      }
+      return job.state === "dead" && job.attempts === record.attempt;
+    } catch (cause) {
+      if (hasCode(cause, "CANCELLED")) return false;
+      const { code, message } = ProglogError.from(cause);
+      const text = `onDead was not called, because the job's state is not known: ${message}`;
+      throw new ProglogError(code, text, { cause });
+    }
+  }
+}
+
+/** The key under which a record has its job. A `WeakMap` would cost more than the rest of this layer. */
+const JOB = Symbol("the record's job");
+type WithJob<Data> = Delivery & { [JOB]?: ActiveJob<Data> };
+
+/** Undefined if the record could not be decoded. */
+function jobOf<Data>(record: WithJob<Data>): ActiveJob<Data> | undefined {
+  return record[JOB];
+}
+
+function rejectInvalid(record: Delivery, cause: unknown): void {
+  if (isTemporary(cause)) throw notDecoded(record, cause);
+  record.reject(notValid(record, cause));
+}
+
+function asError(thrown: unknown): Error {
+  return isError(thrown) ? thrown : new Error(describeError(thrown), { cause: thrown });
+}
