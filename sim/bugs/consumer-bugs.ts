@@ -51,7 +51,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "no-scan-after-failover",
     file: "src/groups/consumers/core/dispatcher.ts",
-    find: "    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasHead ? 1 : 0);",
+    find: "    lane.scanFrom = Math.max(knownTo, lane.cancelledTo);",
     replace: "    lane.scanFrom = source.cursor;",
     why: "a new leader loses the records behind the front of a lane",
   },
@@ -129,9 +129,9 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   },
   {
     name: "no-probes",
-    file: "src/groups/consumers/core/lanes.ts",
-    find: "(lane.isSuspect ? group.probes : group.ready).push(lane);",
-    replace: "group.ready.push(lane);",
+    file: "src/groups/consumers/core/ready.ts",
+    find: "if (lane.isSuspect) group.probes.push(lane);",
+    replace: "if (lane.isSuspect) group.retries.push(lane);",
     why: "the neighbours of a poison record become dead letters with it",
   },
   {
@@ -179,8 +179,9 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "rewrite-forgets-pause",
     file: "src/groups/consumers/core/dispatcher.ts",
-    find: "      if (group.isDeleted) continue;",
-    replace: "      if (group.isDeleted) continue;\n      group.isPaused = false;",
+    find: "      if (isFull()) yield;\n      if (group.isDeleted) continue;",
+    replace:
+      "      if (isFull()) yield;\n      if (group.isDeleted) continue;\n      group.isPaused = false;",
     why: "a paused group continues when its state is written again",
   },
   {
@@ -214,7 +215,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "letter-overtakes-records",
     file: "src/groups/consumers/core/leases.ts",
-    find: "twin.from < (twin.source.endAtRedrive ?? 0)",
+    find: "isBeforeMark(twin, mark)",
     replace: "twin.from < 0",
     why: "a redriven dead letter comes between the newer records of its key",
   },

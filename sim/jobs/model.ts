@@ -142,16 +142,24 @@ export function mayRun(model: Model, job: Job, group: Group): boolean {
     other.partition === job.partition &&
     other.offset < job.offset &&
     isOpen(other, group);
+  const holdsId = (other: Job): boolean =>
+    other.jobId === job.jobId && other.in[group].state === "active";
+  if (job.jobId !== undefined && model.some(holdsId)) return false;
   return !twinsOf(model, job, group).some(
     (other) => other.in[group].state === "active" || isAhead(other),
   );
 }
 
-/** The jobs that the group must prefer to less urgent ones. A redriven job may wait for any job with its key. */
+/**
+ * The jobs that the group must prefer to less urgent ones. A redriven job may wait for any job with its key. A job with
+ * an id may wait for a running job whose record is gone, because a new leader cannot know that job's id.
+ */
 export function readyIn(model: Model, group: Group): Job[] {
+  const hasUnknownId = model.some((job) => job.in[group].state === "active" && isLost(job, group));
   return model.filter(
     (job) =>
       mayRun(model, job, group) &&
+      !(hasUnknownId && job.jobId !== undefined) &&
       !(isRedriven(job, group) && twinsOf(model, job, group).some((other) => isOpen(other, group))),
   );
 }

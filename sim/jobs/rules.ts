@@ -89,7 +89,8 @@ export function cancelled(job: Job, group: Group): Job | undefined {
 /** The job after `retryJob`, or undefined if the call must not change it. */
 export function retried(job: Job, group: Group): Job | undefined {
   const [state] = statesOf(job, group);
-  if (state === "retrying") return withProgress(job, group, { isAsleep: false });
+  const isPostponed = state === "waiting" && job.in[group].isAsleep === true;
+  if (state === "retrying" || isPostponed) return withProgress(job, group, { isAsleep: false });
   if (state !== "dead") return undefined;
   return withProgress(job, group, { state: "waiting", isBeforeReset: false });
 }

@@ -42,7 +42,11 @@ export const FEATURE_LEVELS: readonly FeatureLevel[] = [
       "a Kafka group with neither members nor committed offsets may stop holding its unfinished records after a leader change",
     releases: ["0.8.0"],
   },
-  { features: "the features of release 0.9.0", releases: ["0.9.0"] },
+  {
+    features: "the features of release 0.9.0",
+    costOfWaiting: "a leader change moves redriven jobs to the end of their queue",
+    releases: ["0.9.0"],
+  },
 ];
 
 /** The oldest release that can open a log at this feature level. */
@@ -130,3 +134,6 @@ export const BULK_CANCEL_LEVEL = 9;
 
 /** Allows the internal topic that stores client quotas. */
 export const QUOTAS_LEVEL = 8;
+
+/** The feature level at which worker groups store the place of each redrive in their queue. */
+export const REDRIVE_MARKS_LEVEL = 9;

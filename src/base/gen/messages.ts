@@ -1741,7 +1741,7 @@ export interface ControlMethods {
   WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
   /** Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord, and raise the log to feature level 8. */
   CancelJob: { readonly request: CancelJobRequest; readonly response: JobChange };
-  /** Redrives a dead job, or runs a retrying job now. It needs the same permissions as RedriveGroup. */
+  /** Redrives a dead job, or runs a retrying or postponed job now. It needs the same permissions as RedriveGroup. */
   RetryJob: { readonly request: RetryJobRequest; readonly response: JobChange };
   /** Returns one page of a group's jobs in one state. It needs the permission `consume`, for dead jobs also on the dead-letter queue. */
   ListJobs: { readonly request: ListJobsRequest; readonly response: JobPage };

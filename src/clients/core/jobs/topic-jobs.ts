@@ -209,7 +209,7 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
     return this.#jobs.counts(this.#of.topic, group, options);
   }
 
-  /** Redrives a dead job, or runs a retrying one now. Resolves with whether it did. */
+  /** Redrives a dead job, or makes a retrying or postponed one due now. Resolves with whether it did. */
   retryJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
     return this.#jobs.change("RetryJob", this.#of, group, job, options);
   }

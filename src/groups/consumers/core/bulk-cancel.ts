@@ -18,14 +18,13 @@ import {
 } from "./cancel.ts";
 import { RANGE_BYTES_MAX } from "./codec.ts";
 import { skipTo } from "./cursor.ts";
-import type { Budget } from "./cursor.ts";
 import { headStateOf, waitingFrom, wantedIn } from "./job-states.ts";
 import type { JobFacts, UnfinishedState } from "./job-states.ts";
 import { finish, isOpen, knownAt, knownBelow, laneKeyOf, requeue } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { markUnknown } from "./outcomes.ts";
 import { indexAt } from "./records.ts";
-import type { KeyRange, SourceRecords } from "./records.ts";
+import type { Budget, KeyRange, SourceRecords } from "./records.ts";
 import { scanFor } from "./scanner.ts";
 import type { Group, Lane, Source } from "./state.ts";
 

@@ -1,25 +1,36 @@
 /** Chooses the leases for the polls of a group. */
 import type { LeasedRecord } from "#base";
 import { advance } from "./cursor.ts";
-import type { Budget } from "./cursor.ts";
-import { makeReady, skipHead } from "./lanes.ts";
+import { keepIfEarly, markOf, wakeDueLetters } from "./early-letters.ts";
+import { skipHead } from "./lanes.ts";
 import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
-import { unlink } from "./list.ts";
+import { type List, unlink } from "./list.ts";
 import { type OriginOf, PriorityOrder } from "./priorities.ts";
 import { endDrain, roleOf } from "./probes.ts";
+import { byPosition, isRetry, makeReady } from "./ready.ts";
 import { holeAt } from "./records.ts";
-import type { Found, SourceRecords } from "./records.ts";
-import { isRedriveDue } from "./redrive.ts";
+import type { Budget, Found, SourceRecords } from "./records.ts";
+import {
+  dueLettersEnd,
+  hasLaneBesideLetters,
+  hasLetters,
+  hasReadTo,
+  isBeforeMark,
+  markRedrive,
+  mayOpenEarly,
+  setMarks,
+} from "./redrive-marks.ts";
 import { rejectHead } from "./results.ts";
+import { idOf, releaseIds, retryBlockedIds, takeId, takeIdInRun } from "./running-ids.ts";
 import { scanFor } from "./scanner.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, Source } from "./state.ts";
 import { chargeRate, leasesAllowed, recordsAllowed } from "./throttle.ts";
 import type { Throttle } from "./throttle.ts";
 import { tokenOf } from "./token.ts";
-import type { GrantValue, RetryPolicy } from "./values.ts";
+import type { GrantValue, RedriveMark, RetryPolicy } from "./values.ts";
 
 /** The number of lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
@@ -64,11 +75,8 @@ export class Offer implements Budget {
   /** The sources whose cursors may still advance. `#advance` works from the end of this array. */
   #sources: Source[] | undefined;
   #isPassReading = false;
-  /**
-   * Whether delivery of redriven dead letters is postponed. They are added to `#sources` only after the partition
-   * cursors have passed all records that were appended before the redrive.
-   */
-  #defersLetters = false;
+  /** Whether the cursor of the dead letters is waiting for a read. */
+  #areLettersReading = false;
   readonly #priorities: PriorityOrder | undefined;
 
   /** Pass `originOf` if and only if the group's topic has priorities. */
@@ -77,10 +85,17 @@ export class Offer implements Budget {
     this.#recordsOf = recordsOf;
     this.#priorities = originOf && new PriorityOrder(group, recordsOf, originOf, this);
     this.#beginPass();
-    const { dead } = group;
-    if (dead.cursor < dead.redriveTo || dead.lanes.size > 0) {
-      for (const source of group.partitions) source.endAtRedrive ??= recordsOf(source).end;
+    const { marks, partitions } = group;
+    if (!hasLetters(group)) {
+      if (marks.length > 0) setMarks(group, []);
+    } else if (marks.length === 0) {
+      // The previous leader could not store its marks, so the letters follow the records that exist now.
+      markRedrive(
+        group,
+        partitions.map((source) => recordsOf(source).end),
+      );
     }
+    retryBlockedIds(group, recordsOf, this);
     // Give the scanner one step even if there is other work. `#nextLane` runs the scanner only when no cursor can
     // advance, so a lane that is waiting for a scan would otherwise starve until the group reaches the end of the
     // topic.
@@ -116,6 +131,11 @@ export class Offer implements Budget {
       if (head === undefined && lane.list === group.probes && this.isBusy) break;
       if (head === undefined) continue;
       if (offered.length > 0 && bytes + head.bytes > baseLimits.workRecordsBytesMax) break;
+      const turn = this.#takeId(lane, head);
+      if (turn === "reading") break;
+      if (turn === "waits") continue;
+      if (priorities === undefined) group.isRetryNext = !isRetry(lane);
+      else priorities.passTurn(lane);
       const records = [head.record];
       bytes += head.bytes;
       const runMax = Math.min(poll.runRecords, recordsMax - count);
@@ -139,13 +159,23 @@ export class Offer implements Budget {
     return offered;
   }
 
+  /** Makes the lane hold the job id of its first record, unless another job with that id must run first. */
+  #takeId(lane: Lane, { record }: Head): "runs" | "waits" | "reading" {
+    const id = idOf(record);
+    if (id === undefined) return "runs";
+    const turn = takeId(lane, id, this.#priorities?.rankOf(lane) ?? 0, this.#recordsOf, this);
+    if (turn === "reading") this.isExhausted = this.isBusy = true;
+    return turn;
+  }
+
   /**
    * Advances the cursors by up to `records` records before leasing, so that a lane can collect several records of its
    * key. Otherwise each new lane would be leased as soon as it opens, with a single record.
    */
   #lookAhead(records: number): void {
-    const { ready, pass, context } = this.#group;
+    const { ready, retries, pass, isRetryNext, context } = this.#group;
     if (ready.first !== undefined || pass.first !== undefined) return;
+    if (isRetryNext && retries.first !== undefined) return;
     const { isBusy } = this;
     const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
@@ -183,13 +213,13 @@ export class Offer implements Budget {
    * no lane waits for more than two passes.
    */
   #beginPass(): void {
-    const { pass, unread, ready } = this.#group;
+    const { pass, unread, ready, retries } = this.#group;
     if (pass.first !== undefined || unread.first === undefined) return;
     const lanes: Lane[] = [];
-    for (const { first } of [unread, ready]) {
+    for (const { first } of [unread, ready, retries]) {
       for (let lane = first; lane !== undefined; lane = lane.next) lanes.push(lane);
     }
-    lanes.sort((a, b) => a.source.partition - b.source.partition || a.from - b.from);
+    lanes.sort(byPosition);
     for (const lane of lanes) pass.push(lane);
     this.steps -= Math.min(lanes.length, limits.groupStepsPerTurn / 4);
   }
@@ -228,41 +258,70 @@ export class Offer implements Budget {
   }
 
   /**
-   * Returns the next lane to lease, preferring `Group.pass` over `Group.ready`. If neither provides a lane, advances
-   * the cursors and runs the scanner until a lane becomes ready.
+   * Returns the next lane to lease. Retries and waiting records take turns, and `Group.pass` comes first among the
+   * lanes of its kind.
    */
   #nextLane(): Lane | undefined {
-    const next = this.#nextOfPass();
-    if (next !== undefined) return next;
-    const { ready, unread } = this.#group;
+    const group = this.#group;
+    const ofPass = this.#nextOfPass();
     // The lanes in `unread` missed the record cache, and will be served the next time the group is woken. A log read
     // for `Group.pass` would wake the group when it completes. No such read is in flight, so wake the group explicitly.
-    if (!this.#isPassReading && unread.first !== undefined) {
+    if (ofPass === undefined && !this.#isPassReading && group.unread.first !== undefined) {
       this.isBusy = true;
-      this.#group.wake();
+      group.wake();
     }
+    const retry = ofPass !== undefined && isRetry(ofPass) ? ofPass : group.retries.first;
+    if (retry !== undefined && group.isRetryNext) return retry;
+    const waiting = ofPass !== undefined && ofPass !== retry ? ofPass : this.#nextReady();
+    if (waiting !== undefined) return waiting;
+    // A cursor can spend many turns on one key's backlog, and the retries must not wait for that.
+    group.isRetryNext = true;
+    if (retry !== undefined && this.#mayContinue()) return retry;
+    this.isExhausted = true;
+    return undefined;
+  }
+
+  /** Returns the first lane in `Group.ready`. If there is none, runs the cursors and the scanner to get one. */
+  #nextReady(): Lane | undefined {
+    const { ready } = this.#group;
     while (ready.first === undefined) {
-      if (!this.#mayContinue()) return undefined;
-      if (this.#advance() || this.#scan()) continue;
-      this.isExhausted = true;
-      return undefined;
+      if (!this.#mayContinue() || !(this.#advance() || this.#scan())) return undefined;
     }
     return ready.first;
+  }
+
+  /** Whether the records from before a redrive have had their turn, unless they wait for their key or their id. */
+  readonly #isReached = (mark: RedriveMark): boolean => {
+    const { pass, unread, starved } = this.#group;
+    const isAhead = ({ first }: List<Lane>): boolean =>
+      first !== undefined && !isRetry(first) && isBeforeMark(first, mark);
+    return hasReadTo(this.#group, mark) && ![pass, unread, starved].some(isAhead);
+  };
+
+  /** Tries to make a lane ready whose dead letter is due. Such letters precede the records after their mark. */
+  #advanceLetters(): boolean {
+    const group = this.#group;
+    const { dead, marks } = group;
+    if (wakeDueLetters(group.earlyLetters, this.#isReached)) return true;
+    if (!mayOpenEarly(group) && !marks.every(this.#isReached)) return false;
+    const to = dueLettersEnd(group, this.#isReached);
+    if (dead.cursor >= to || this.#areLettersReading) return false;
+    const lane = advance(dead, this.#recordsOf(dead), this, undefined, to);
+    if (typeof lane !== "string") group.ready.push(lane);
+    if (lane === "reading") this.#areLettersReading = this.isBusy = true;
+    return lane !== "end";
   }
 
   /** Tries to open a lane by advancing the next source's cursor. Returns false if no source is left to try. */
   #advance(): boolean {
     const group = this.#group;
+    if (hasLetters(group) && this.#advanceLetters()) return true;
     const sources = (this.#sources ??= this.#unfinishedSources());
-    if (sources.length === 0 && this.#defersLetters && isRedriveDue(group)) {
-      this.#defersLetters = false;
-      sources.push(group.dead);
-    }
     const source = sources.at(-1);
     if (source === undefined) return false;
     if (source.partition !== group.visitedPartition) group.visitLanes = 0;
     group.visitedPartition = source.partition;
-    const lane = advance(source, this.#recordsOf(source), this);
+    const lane = advance(source, this.#recordsOf(source), this, hasLaneBesideLetters);
     if (typeof lane === "string") {
       if (lane !== "end") this.isBusy = true;
       // The cursor used up the budget without opening a lane. Start with the next partition next time, so that one
@@ -280,11 +339,8 @@ export class Offer implements Budget {
   }
 
   #unfinishedSources(): Source[] {
-    const { partitions, dead, visitedPartition } = this.#group;
-    const hasLetters = dead.cursor < dead.redriveTo;
-    this.#defersLetters = hasLetters && !isRedriveDue(this.#group);
-    const all = hasLetters && !this.#defersLetters ? [dead, ...partitions] : partitions;
-    const sources = all.filter((source) => source.cursor < this.#recordsOf(source).end);
+    const { partitions, visitedPartition } = this.#group;
+    const sources = partitions.filter((source) => source.cursor < this.#recordsOf(source).end);
     const passed = sources.filter(({ partition }) => partition < visitedPartition);
     return [...sources.slice(passed.length), ...passed].reverse();
   }
@@ -294,10 +350,17 @@ export class Offer implements Budget {
    * another of the group's lists, such as `unread`.
    */
   #headOf(lane: Lane, poll: Poll): Head | undefined {
-    if (this.#priorities?.parkIfTwinned(lane) ?? parkIfTwinned(lane)) return undefined;
     const group = this.#group;
+    const priorities = this.#priorities;
+    if (priorities === undefined && keepIfEarly(group.earlyLetters, lane, this.#isReached)) {
+      return undefined;
+    }
+    if (priorities?.parkIfTwinned(lane) ?? parkIfTwinned(lane)) {
+      releaseIds(lane);
+      return undefined;
+    }
     const records = this.#recordsOf(lane.source);
-    const mayRead = !this.#isPassReading || lane.isSuspect;
+    const mayRead = (group.pass.first ?? lane) === lane || lane.isSuspect;
     const found = records.recordAt(lane.from, mayRead ? "front" : "peek");
     if (found?.kind === "record") return found;
     if (found === undefined) {
@@ -309,11 +372,13 @@ export class Offer implements Budget {
       skipHead(lane, records);
       // With partition ordering, a cursor cannot open a new lane until the partition's current lane is empty. If the
       // skip emptied the lane, queue the source so that its cursor advances again.
-      if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
+      const isEmptied = group.order === "partition" && lane.count === 0;
+      if (isEmptied && lane.source !== group.dead) this.#sources?.push(lane.source);
     } else if (found.kind === "unfit") {
       rejectHead(lane, found.reason, poll);
     } else {
       unlink(lane);
+      releaseIds(lane);
       group.context.timers.set(lane, group.context.nowMs + limits.unreadableRetryMs);
     }
     return undefined;
@@ -332,6 +397,7 @@ export class Offer implements Budget {
     for (const offset of lane.later.slice(0, recordsMax - 1)) {
       const found = records.recordAt(offset, "cursor");
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
+      if (!mayJoinRun(lane, found.record)) break;
       run.push(found.record);
       bytes += found.bytes;
     }
@@ -346,8 +412,7 @@ export class Offer implements Budget {
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;
     const records = this.#recordsOf(source);
-    const isDeferred = source === this.#group.dead && !isRedriveDue(this.#group);
-    const end = isDeferred ? source.cursor : records.end;
+    const { end } = records;
     let bytes = 0;
     let passed = 0;
     for (let offset = from + 1; offset < end && run.length < recordsMax;) {
@@ -358,6 +423,7 @@ export class Offer implements Budget {
         continue;
       }
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
+      if (!mayJoinRun(lane, found.record)) break;
       run.push(found.record);
       bytes += found.bytes;
       if (offset >= source.cursor) passed += 1;
@@ -369,6 +435,15 @@ export class Offer implements Budget {
     this.steps -= run.length;
     return bytes;
   }
+}
+
+/** A letter of another redrive may not be due yet. If this returns true, the lane holds the record's job id. */
+function mayJoinRun(lane: Lane, record: LeasedRecord): boolean {
+  const { group } = lane.source;
+  if (lane.source === group.dead && markOf(group, record.offset) !== markOf(group, lane.from)) {
+    return false;
+  }
+  return takeIdInRun(lane, record);
 }
 
 function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offered {

@@ -12,6 +12,7 @@
  * 6 controls paused u8 · has choice u8 · [settled ranges · redriven ranges]
  * 7 cancelled replaces u8 · ranges
  * 8 hidden   key · cancelled to
+ * 9 marks    count · (letter ranges · partition count · end offset…)…
  * ranges   count · (from · length)…
  * run      count · (offset − the offset before it)…, for the leased records after `from`
  * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
@@ -28,6 +29,8 @@
  *
  * A hidden item follows the item of the lane with that key. It needs the feature level `BULK_CANCEL_LEVEL`.
  *
+ * A marks item belongs to the preceding group item, which has no marks without it. It needs `REDRIVE_MARKS_LEVEL`.
+ *
  * Retry policies are stored in a record header, which release 0.3.0 ignores. For each lease that names a worker, the
  * header holds attempts · minimum delay · maximum delay. −1 means unspecified, and −2 means unlimited.
  *
@@ -43,7 +46,7 @@ import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { OffsetSet } from "./offset-set.ts";
-import { rangesIn } from "./ranges.ts";
+import { numbersIn, rangesIn } from "./ranges.ts";
 import { shifted } from "./values.ts";
 import type {
   GrantValue,
@@ -52,6 +55,7 @@ import type {
   LeaseValue,
   Outcomes,
   Ranges,
+  RedriveMark,
   RetryPolicy,
   SourceValue,
   StoredGroup,
@@ -74,6 +78,7 @@ const ITEM = {
   controls: 6,
   cancelled: 7,
   hidden: 8,
+  marks: 9,
 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
 const FLAGS_KNOWN = 127;
@@ -89,8 +94,9 @@ export const DELETED_BYTES_MAX = 9;
 /** The overhead of the separate state record that holds a lane's error text: its version, key and framing. */
 const ERROR_RECORD_BYTES_MAX = 64;
 
-export function groupBytesMax({ name, topic, owner, choice }: GroupValue): number {
-  return 41 + name.length + topic.length + 3 * owner.length + RANGE_BYTES_MAX * rangesIn(choice);
+export function groupBytesMax({ name, topic, owner, choice, marks = [] }: GroupValue): number {
+  const redriveBytes = RANGE_BYTES_MAX * rangesIn(choice) + 8 * numbersIn(marks);
+  return 41 + name.length + topic.length + 3 * owner.length + redriveBytes;
 }
 
 export function laneBytesMax(lane: LaneValue): number {
@@ -138,6 +144,18 @@ export class StateWriter {
     fields.u8(choice === undefined ? 0 : 1);
     for (const ranges of choice === undefined ? [] : [choice.settled, choice.redriven]) {
       writeRanges(fields, ranges);
+    }
+  }
+
+  marks(marks: readonly RedriveMark[]): void {
+    if (marks.length === 0) return;
+    const fields = this.#fields;
+    fields.u8(ITEM.marks);
+    fields.varint(marks.length);
+    for (const { letters, ends } of marks) {
+      writeRanges(fields, letters);
+      fields.varint(ends.length);
+      for (const end of ends) fields.varint(end);
     }
   }
 
@@ -308,6 +326,8 @@ export function replay(
       groups.set(value.id, group);
     } else if (item === ITEM.controls && group !== undefined) {
       group.value = { ...group.value, ...readControls(fields) };
+    } else if (item === ITEM.marks && group !== undefined) {
+      group.value = { ...group.value, marks: readMarks(fields) };
     } else if (item === ITEM.deleted) {
       groups.delete(fields.varint());
     } else if (item === ITEM.source) {
@@ -349,6 +369,17 @@ function readControls(fields: FieldReader): Pick<GroupValue, "isPaused" | "choic
   const isPaused = fields.u8() !== 0;
   if (fields.u8() === 0) return { isPaused };
   return { isPaused, choice: { settled: readRanges(fields), redriven: readRanges(fields) } };
+}
+
+function readMarks(fields: FieldReader): RedriveMark[] {
+  const marks = [];
+  for (let count = fields.varint(); count > 0; count--) {
+    const letters = readRanges(fields);
+    const ends = [];
+    for (let left = fields.varint(); left > 0; left--) ends.push(fields.varint());
+    marks.push({ letters, ends });
+  }
+  return marks;
 }
 
 function writeRanges(fields: FieldWriter, ranges: Ranges): void {

@@ -3,32 +3,28 @@ import { addRecord, countSkipped, hasCapacityForLane, laneKeyOf, openLane } from
 import * as limits from "./limits.ts";
 import { sizeOf } from "./ranges.ts";
 import { indexAt } from "./records.ts";
-import type { KeyRange, SourceRecords } from "./records.ts";
+import type { Budget, KeyRange, SourceRecords } from "./records.ts";
 import { wantedBelow } from "./redrive.ts";
 import type { Lane, Source } from "./state.ts";
 
-/** The work that a group may still do in this turn of the event loop. */
-export interface Budget {
-  steps: number;
-}
-
 /**
  * Advances the cursor until a record needs a new lane, and returns that lane. The caller must add it to a list. If no
- * lane was opened, returns the reason why the cursor stopped.
+ * lane was opened, returns the reason why the cursor stopped. The cursor does not move beyond `to`.
  */
 export function advance(
   source: Source,
   records: SourceRecords,
   budget: Budget,
   hasReservedLane?: (source: Source) => boolean,
+  to: number = Infinity,
 ): Lane | "end" | "reading" | "paused" {
   const { group, lanes } = source;
   const { changes, nowMs } = group.context;
   // With `order: "partition"`, a source has only one lane. While that lane is open, `Offer` advances the cursor as it
   // leases the records.
   if (group.order === "partition" && lanes.size > 0) return "end";
-  const { lowest, end } = records;
-  skipTo(source, Math.min(lowest, end));
+  const end = Math.min(records.end, to);
+  skipTo(source, Math.min(records.lowest, end));
   while (source.cursor < end) {
     const range = records.keysAt(source.cursor, "cursor");
     if (range === undefined) return "reading";

@@ -4,7 +4,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Offered } from "./choose-leases.ts";
 import { applyResult } from "./results.ts";
-import { Fixture } from "./testing/fixture.ts";
+import { Fixture, POLL } from "./testing/fixture.ts";
 
 const fronts = (offered: readonly Offered[]): number[] => offered.map(({ from }) => from);
 const only = (offered: readonly Offered[]): Offered =>
@@ -225,3 +225,35 @@ test("the record after a compacted one does not inherit its failures", () => {
   assert.deepEqual([offsetsIn(next), next.attempt], [[200, 300], 1]);
   assert.equal(fixture.group.partitions[0]?.skipped, 1);
 });
+
+for (const hasPriorities of [false, true]) {
+  const withDueRetries = (keys: number[]): Fixture => {
+    const fixture = new Fixture("key", hasPriorities ? 3 : 1);
+    if (hasPriorities) fixture.origins = [];
+    fixture.records.keys = keys;
+    for (const lease of fixture.lease({ maxLeases: 3 })) postpone(fixture, lease);
+    return fixture;
+  };
+
+  test(`due and waiting records take turns, in key order (priorities: ${hasPriorities})`, () => {
+    const fixture = withDueRetries([1, 2, 3, 1, 4, 5, 6]);
+    const turns = Array.from({ length: 9 }, () => {
+      const lease = only(fixture.lease({ maxLeases: 1 }));
+      if (lease.from < 3) postpone(fixture, lease);
+      else fixture.report(lease);
+      return lease.from;
+    });
+    assert.deepEqual(turns, [0, 4, 1, 5, 2, 6, 0, 1, 2]);
+  });
+
+  test(`retries do not wait while the cursor passes a backlog (priorities: ${hasPriorities})`, () => {
+    const backlog = new Array<number>(9 * limits.groupStepsPerTurn).fill(1);
+    const fixture = withDueRetries([1, 2, 3, ...backlog]);
+    const turns = Array.from({ length: 3 }, () => fronts(fixture.lease()));
+    assert.deepEqual(turns, [[0], [1], [2]]);
+  });
+}
+
+function postpone(fixture: Fixture, { token, from }: Offered): void {
+  applyResult(fixture.group, { lease: token, offset: from, outcome: "release", delayMs: 0 }, POLL);
+}

@@ -19,6 +19,7 @@ import { markUnknown, outcomesFrom } from "./outcomes.ts";
 import { endDrain } from "./probes.ts";
 import { sizeOf } from "./ranges.ts";
 import { chooseLetters, setChoice, settledOf, wantedBelow } from "./redrive.ts";
+import { setMarks } from "./redrive-marks.ts";
 import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
 import type { Lane, LaneLimits, Report } from "./state.ts";
@@ -34,6 +35,8 @@ export interface Moment {
   readonly skippedMs?: number | undefined;
   /** See `Clock.isManual`. */
   readonly isManual?: boolean | undefined;
+  /** See `Context.storesMarks`. */
+  readonly storesMarks?: boolean | undefined;
 }
 
 export interface StateRecord {
@@ -111,7 +114,7 @@ export class Dispatcher {
     for (const byTopic of this.#groups.values()) yield* byTopic.values();
   }
 
-  begin({ nowMs, wallMs, offset, skippedMs = 0, isManual = false }: Moment): void {
+  begin({ nowMs, wallMs, offset, skippedMs = 0, isManual = false, storesMarks }: Moment): void {
     const skipMs = skippedMs - this.#skippedMs;
     const elapsedMs = (isManual ? 0 : nowMs) + skippedMs;
     const passedMs = elapsedMs - this.context.elapsedMs;
@@ -121,6 +124,7 @@ export class Dispatcher {
     this.context.wallMs = Math.floor(wallMs);
     this.context.elapsedMs = elapsedMs;
     this.context.hasManualClock = isManual;
+    this.context.storesMarks = storesMarks === true;
     this.context.serial = offset + 1;
     this.#skippedMs = skippedMs;
     if (skipMs !== 0) this.#skip(skipMs);
@@ -217,6 +221,7 @@ export class Dispatcher {
     if (readers?.size === 0) this.#readers.delete(group.topic);
     group.isDeleted = true;
     setChoice(group, undefined);
+    setMarks(group, []);
     endDrain(group);
     this.groupShares.add(group.owner, -1);
     this.partitionShares.add(group.owner, -group.partitions.length);
@@ -281,8 +286,9 @@ export class Dispatcher {
     this.#clear(dead, 0);
     dead.outcomes = outcomesFrom(0, group.epoch);
     dead.redriveTopicId = dead.redriveTo = 0;
-    if (group.choice === undefined) return;
+    if (group.choice === undefined && group.marks.length === 0) return;
     setChoice(group, undefined);
+    setMarks(group, []);
     this.context.changes.group(group);
   }
 
@@ -352,7 +358,11 @@ export class Dispatcher {
     const writer = new StateWriter(1 + Math.ceil(changes.bytes / 4));
     const errors: StoredError[] = [];
     for (const id of changes.deleted) writer.deleted(id);
-    for (const group of changes.groups) if (!group.isDeleted) writer.group(group);
+    for (const group of changes.groups) {
+      if (group.isDeleted) continue;
+      writer.group(group);
+      if (this.context.storesMarks) writer.marks(group.marks);
+    }
     for (const [source, { isCleared, lanes, cancelled }] of changes.sources) {
       if (source.group.isDeleted) continue;
       writer.source(source.group.id, source, isCleared);
@@ -390,6 +400,7 @@ export class Dispatcher {
     this.#readers.set(group.topic, (this.#readers.get(group.topic) ?? new Set<Group>()).add(group));
     this.groupShares.add(group.owner, 1);
     setChoice(group, value.choice);
+    setMarks(group, value.marks ?? []);
     this.#lastId = Math.max(this.#lastId, group.id);
     return group;
   }
@@ -478,6 +489,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   }
   const { serial, from, to, isProbe, grant } = value.lease;
   beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
+  group.ids.restored.set(lane, 0);
 }
 
 function shareExceeded(

@@ -12,6 +12,7 @@
  * - A record below the cursor is finished, unless its key has a lane whose `from` is at or below the record's offset.
  *   Finished records and idle keys therefore need no state, and a lane's stored size does not grow with its backlog.
  * - A lane has at most one lease, which begins at its first unfinished record.
+ * - No two leased records have the same job id.
  * - A record is finished once: as done, as a dead letter, as cancelled, or as skipped if it no longer exists.
  * - The entries of `takeEntry`, read by `replay`, give a new leader the same lanes and leases.
  *
@@ -56,13 +57,15 @@ export { markUnknown } from "./outcomes.ts";
 export { includes, unionOf, within, without } from "./ranges.ts";
 export {
   chooseLetters,
-  isRedriveDue,
   isRedriving,
   onlyChosen,
   redriveBehind,
   settledOf,
   wantedBelow,
 } from "./redrive.ts";
+export { awaitsMark, dueLettersEnd, hasReadTo, markRedrive } from "./redrive-marks.ts";
+export { hasDueLetters } from "./early-letters.ts";
+export { blockerOfIds } from "./running-ids.ts";
 export { applyResult, deferResult, doom, restartLease, type Verdict } from "./results.ts";
 export {
   type Changes,
@@ -75,7 +78,13 @@ export {
   requestKey,
   type Source,
 } from "./state.ts";
-export { DEAD_LETTERS, type Outcomes, type Ranges, type StoredGroups } from "./values.ts";
+export {
+  DEAD_LETTERS,
+  type Outcomes,
+  type Ranges,
+  type RedriveMark,
+  type StoredGroups,
+} from "./values.ts";
 export { endLease } from "./leases.ts";
 export { hasPrioritizedLanes, hasReservedLane } from "./priorities.ts";
 export { resetRate } from "./throttle.ts";

@@ -7,8 +7,10 @@ import { unlink } from "./list.ts";
 import { markUnknown } from "./outcomes.ts";
 import { clearProgress } from "./progress.ts";
 import { sizeOf } from "./ranges.ts";
+import { makeReady } from "./ready.ts";
 import { holeAt, NO_KEY } from "./records.ts";
 import type { Hole, SourceRecords } from "./records.ts";
+import { releaseIds } from "./running-ids.ts";
 import { Lane } from "./state.ts";
 import type { Group, Source } from "./state.ts";
 
@@ -97,6 +99,7 @@ export function dropLane(lane: Lane): void {
   const { context } = group;
   unlink(lane);
   unpark(lane);
+  releaseIds(lane);
   context.timers.delete(lane);
   context.offsetsKept -= lane.later?.length ?? 0;
   context.lanes.add(group.owner, -1);
@@ -348,17 +351,13 @@ export function requeue(lane: Lane): void {
   }
   unlink(lane);
   unpark(lane);
+  releaseIds(lane);
   context.timers.delete(lane);
   const waitMs = Math.min(lane.notBeforeMs - context.wallMs, baseLimits.laneDelayMsMax);
   if (!lane.hasHead) group.starved.push(lane);
   else if (lane.isDoomed) group.doomed.push(lane);
   else if (waitMs > 0) context.timers.set(lane, context.endOfWait(waitMs));
   else makeReady(lane);
-}
-
-export function makeReady(lane: Lane): void {
-  const { group } = lane.source;
-  (lane.isSuspect ? group.probes : group.ready).push(lane);
 }
 
 /** Unblocks the lanes that were waiting for another lane with this key, so they can be leased. See `parkIfTwinned`. */

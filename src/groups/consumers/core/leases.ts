@@ -1,8 +1,10 @@
 /** Starts, extends and ends leases. */
+import { markOf } from "./early-letters.ts";
 import { unpark } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { List, unlink } from "./list.ts";
 import { clearProgress } from "./progress.ts";
+import { isBeforeMark } from "./redrive-marks.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, LaneLease } from "./state.ts";
 import type { GrantValue } from "./values.ts";
@@ -58,10 +60,13 @@ export function extendLease(lane: Lane, { grant }: LaneLease): void {
   const { context, slow } = lane.source.group;
   context.timers.set(lane, context.nowMs + grant.leaseMs);
   const slowMs = Math.max(limits.slowHandlerLeasesMin * grant.leaseMs, limits.slowHandlerMsMin);
-  if (context.nowMs - lane.runsSinceMs >= slowMs) slow.add(lane);
+  if (context.nowMs - Math.max(lane.runsSinceMs, lane.progressAtMs) >= slowMs) slow.add(lane);
 }
 
-/** Ends the lane's lease, if it has one. Call `requeue` afterwards, so that the lane can be leased again or closed. */
+/**
+ * Ends the lane's lease, if it has one. Call `requeue` afterwards, so that the lane can be leased again or closed. It
+ * holds its job ids until then.
+ */
 export function endLease(lane: Lane): void {
   if (lane.lease === undefined) return;
   const { grant } = lane.lease;
@@ -91,7 +96,7 @@ function countLease({ holders }: Group, worker: string, more: number): void {
  * Preserves per-key order during a redrive, when a key can have both a dead-letter lane and a normal lane (its twin).
  * If the other lane must go first, moves this lane to `Group.parked` and returns true.
  *
- * A dead letter is delivered after the records that were appended before the redrive. It is delivered before newer
+ * A dead letter is delivered after the records that were appended before its redrive. It is delivered before newer
  * records, because a steady stream of them would otherwise delay it forever.
  */
 export function parkIfTwinned(lane: Lane): boolean {
@@ -101,7 +106,8 @@ export function parkIfTwinned(lane: Lane): boolean {
   if (letter === undefined) return false;
   const parked = group.parked.get(key) ?? new List<Lane>();
   const twins = group.partitions.flatMap(({ lanes }) => lanes.get(key) ?? []);
-  const isEarly = twins.some((twin) => twin.from < (twin.source.endAtRedrive ?? 0));
+  const mark = markOf(group, letter.from);
+  const isEarly = twins.some((twin) => isBeforeMark(twin, mark));
   const mustWait =
     letter === lane
       ? isEarly || twins.some(({ lease }) => lease !== undefined)

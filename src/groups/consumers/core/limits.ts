@@ -23,8 +23,16 @@ export const longErrorLanesMax = 2_000;
 export const shortErrorBytesMax = 256;
 /** Groups track their redriven and discarded dead letters as offset ranges. This limits the total number of ranges. */
 export const allLetterRangesMax = 200_000;
+/**
+ * The size of the redrive marks, per group and in total, as `numbersIn` counts it. Beyond that, neighbouring marks are
+ * merged. Those of one group must fit into the part of a record that `stateEntryBytes` leaves free.
+ */
+export const groupMarkNumbersMax = 5_000;
+export const allMarkNumbersMax = 500_000;
+/** The number of redriven letters whose priorities are read in one step. */
+export const surveyedLettersPerStep = 256;
 
-/** A handler counts as slow once it has run for both this many lease durations and `slowHandlerMsMin`. */
+/** A handler counts as slow once it has run without new progress for both this many leases and `slowHandlerMsMin`. */
 export const slowHandlerLeasesMin = 2;
 export const slowHandlerMsMin = 30_000;
 /** If the wall clock and the monotonic clock diverge by more than this, the wall clock is assumed to have been set. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ConsumerOrder, priorityOfPartition, ProglogError } from "#base";
 import { Dispatcher } from "./dispatcher.ts";
-import { Offer, type Offered, type Poll } from "./choose-leases.ts";
+import type { Offered } from "./choose-leases.ts";
 import { hasPrioritizedLanes } from "./priorities.ts";
 import { NO_KEY } from "./records.ts";
 import { type Group, LANE_LIMITS } from "./state.ts";
@@ -12,16 +12,10 @@ class Queue extends Fixture {
   readonly normal = this.partitions[0] as ArrayRecords;
   readonly high = this.partitions[1] as ArrayRecords;
   readonly low = this.partitions[2] as ArrayRecords;
-  /** The original partition of each dead letter. */
-  origins: number[] = [];
+  override origins: number[] = [];
 
   constructor(order: ConsumerOrder = "key") {
     super(order, 3);
-  }
-
-  override offer(poll: Partial<Poll> = {}): Offered[] {
-    const offer = new Offer(this.group, this.recordsOf, ({ offset }) => this.origins[offset]);
-    return offer.take({ ...POLL, ...poll });
   }
 
   /** Leases and finishes one lease at a time. */
@@ -52,7 +46,7 @@ for (const order of ["key", "partition", "none"] as const) {
     queue.low.keys = keyless(1_000_000);
     for (const lease of queue.lease({ maxLeases: 1 })) queue.report(lease, "fail");
     queue.pass(500);
-    assert.ok(queue.group.ready.first);
+    assert.ok(queue.group.retries.first);
     queue.normal.keys = [1];
     queue.high.keys = [2, 3];
     assert.deepEqual(queue.drain(3), ["high 0", "high 1", "normal 0"]);

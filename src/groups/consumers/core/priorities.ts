@@ -5,13 +5,21 @@
 import { PRIORITIES, PRIORITY_PARTITIONS } from "#base";
 import type { LeasedRecord } from "#base";
 import { advance } from "./cursor.ts";
-import type { Budget } from "./cursor.ts";
+import {
+  hasDueLetters,
+  type IsReached,
+  keepIfEarly,
+  markOf,
+  wakeDueLetters,
+} from "./early-letters.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
+import { byPosition, isRetry } from "./ready.ts";
 import { holeAt } from "./records.ts";
-import type { Found, Purpose, SourceRecords } from "./records.ts";
+import type { Budget, Found, Purpose, SourceRecords } from "./records.ts";
+import { dueLettersEnd, hasLetters, isBeforeMark } from "./redrive-marks.ts";
 import { scanFor } from "./scanner.ts";
-import type { Group, Lane, Source } from "./state.ts";
+import type { EarlyLetters, Group, Lane, Source } from "./state.ts";
 
 /** Returns the partition that a dead letter came from. A redriven letter keeps that partition's priority. */
 export type OriginOf = (letter: LeasedRecord) => number | undefined;
@@ -33,6 +41,11 @@ class Level {
   readonly source: Source;
   readonly records: Queue = new Queue();
   readonly letters: Queue = new Queue();
+  /** The records and letters whose next attempt is due. */
+  readonly retries: Queue = new Queue();
+  readonly earlyLetters: EarlyLetters = new Map();
+  /** See `Group.isRetryNext`. */
+  isRetryNext = true;
   /** The offset after the last redriven letter that is known to have this priority. */
   lettersEnd = 0;
 
@@ -40,12 +53,12 @@ class Level {
     this.source = source;
   }
 
-  /** As in `isRedriveDue`, letters follow the records from before the redrive, but only those of their priority. */
-  get areLettersDue(): boolean {
-    const { group, cursor, endAtRedrive = 0 } = this.source;
+  /** Letters follow the records from before their redrive, but only those of their priority. */
+  readonly isReached: IsReached = ({ ends }) => {
+    const { cursor, partition } = this.source;
     const next = this.records.pass.first ?? this.records.ready.first;
-    return group.order === "none" || (next?.from ?? cursor) >= endAtRedrive;
-  }
+    return (next?.from ?? cursor) >= (ends[partition] ?? 0);
+  };
 }
 
 /** What is kept between offers. A new leader derives it from the lanes and the log. */
@@ -77,9 +90,9 @@ function queuesOf(group: Group): Queues {
 export function hasPrioritizedLanes(group: Group): boolean {
   const queues = queuesOfGroups.get(group);
   if (queues === undefined) return false;
-  const due = queues.levels.flatMap((level) =>
-    level.areLettersDue ? [level.records, level.letters] : [level.records],
-  );
+  const { levels } = queues;
+  if (levels.some((level) => hasDueLetters(level.earlyLetters, level.isReached))) return true;
+  const due = levels.flatMap(({ records, letters, retries }) => [records, letters, retries]);
   return [queues.unsorted, ...due].some(
     ({ ready, pass, starved }) => (ready.first ?? pass.first ?? starved.first) !== undefined,
   );
@@ -125,20 +138,26 @@ export class PriorityOrder {
     const end = rival && this.#levelOf(rival);
     for (const level of levels) {
       if (level === end) break;
-      const step =
-        this.#nextLetter(level) ??
-        this.#first(level.records) ??
-        this.#advance(level.source, aheadRecords) ??
-        this.#scan(level.records);
+      const step = this.#stepIn(level, aheadRecords);
       if (level !== levels[0]) {
         if (step !== undefined) return step;
         continue;
       }
       // No letter outranks these records, so they need not wait until the letters' priorities are known.
-      const sorting = this.#sortLetter() ?? this.#surveyLetter();
+      const sorting = this.#sortLetter() ?? this.#surveyLetters();
       if ((step ?? sorting) !== undefined) return step ?? sorting;
     }
     return undefined;
+  }
+
+  /** Call it before the lane is leased, to give the next turn of its priority to the other kind of lane. */
+  passTurn(lane: Lane): void {
+    this.#levelOf(lane).isRetryNext = !isRetry(lane);
+  }
+
+  /** The urgency of a lane whose first record is in memory. The most urgent have 0. */
+  rankOf(lane: Lane): number {
+    return this.#queues.levels.indexOf(this.#levelOf(lane));
   }
 
   /**
@@ -158,7 +177,7 @@ export class PriorityOrder {
     if (key < 0) return false;
     const { sources, dead, parked } = this.#group;
     const twin = lane.source === dead ? this.#levelOf(lane).source.lanes.get(key) : undefined;
-    const isEarly = twin !== undefined && twin.from < (twin.source.endAtRedrive ?? 0);
+    const isEarly = twin !== undefined && isBeforeMark(twin, markOf(this.#group, lane.from));
     const isRunning = sources.some(({ lanes }) => lanes.get(key)?.lease !== undefined);
     if (!isEarly && !isRunning) return false;
     const list = parked.get(key) ?? new List<Lane>();
@@ -167,18 +186,34 @@ export class PriorityOrder {
     return true;
   }
 
+  /** Within a priority, retries and waiting records take turns. Neither kind waits for a read of the other. */
+  #stepIn(level: Level, aheadRecords: number): Step {
+    const retry = level.isRetryNext ? this.#first(level.retries) : undefined;
+    if (retry !== undefined && retry !== "reading") return retry;
+    const waiting =
+      this.#nextLetter(level) ??
+      this.#first(level.records) ??
+      this.#advance(level.source, aheadRecords) ??
+      this.#scan(level.records);
+    // A cursor can spend many turns on one key's backlog, and the retries must not wait for that.
+    if (waiting === "again" && this.#budget.steps < 0) level.isRetryNext = true;
+    if (waiting !== undefined && waiting !== "reading") return waiting;
+    return retry ?? this.#first(level.retries) ?? waiting;
+  }
+
   /** Moves the lanes from the group's lists to those of their source. */
   #collect(): void {
-    const { ready, unread, starved } = this.#group;
+    const { ready, retries, unread, starved } = this.#group;
     while (ready.first !== undefined) this.#queueOf(ready.first).ready.push(ready.first);
+    while (retries.first !== undefined) this.#queueOf(retries.first).ready.push(retries.first);
     while (unread.first !== undefined) this.#queueOf(unread.first).ready.push(unread.first);
     while (starved.first !== undefined) this.#queueOf(starved.first).starved.push(starved.first);
   }
 
-  #queueOf({ source }: Lane): Queue {
-    return source === this.#group.dead
-      ? this.#queues.unsorted
-      : this.#levelAt(source.partition).records;
+  #queueOf(lane: Lane): Queue {
+    if (lane.source === this.#group.dead) return this.#queues.unsorted;
+    const { retries, records } = this.#levelAt(lane.source.partition);
+    return isRetry(lane) ? retries : records;
   }
 
   #levelAt(partition: number | undefined): Level {
@@ -207,15 +242,15 @@ export class PriorityOrder {
     if (isInPass) return "reading";
     const lanes: Lane[] = [];
     for (let each = ready.first; each !== undefined; each = each.next) lanes.push(each);
-    for (const each of lanes.sort((a, b) => a.from - b.from)) pass.push(each);
+    for (const each of lanes.sort(byPosition)) pass.push(each);
     this.#charge(lanes.length);
     return "again";
   }
 
-  #advance(source: Source, aheadRecords: number): Step {
+  #advance(source: Source, aheadRecords: number, to?: number): Step {
     const records = this.#recordsOf(source);
     if (source.cursor >= records.end) return undefined;
-    let lane = advance(source, records, this.#budget, hasReservedLane);
+    let lane = advance(source, records, this.#budget, hasReservedLane, to);
     if (lane === "end") return undefined;
     if (lane === "paused") return "again";
     if (lane === "reading") return this.#awaitRead(source, source.cursor, "cursor");
@@ -250,21 +285,39 @@ export class PriorityOrder {
       : "reading";
   }
 
-  #nextLetter({ areLettersDue, letters, lettersEnd }: Level): Step {
-    const { dead } = this.#group;
-    if (!areLettersDue) return undefined;
+  #nextLetter({ isReached, earlyLetters, letters, lettersEnd }: Level): Step {
+    const group = this.#group;
+    if (!hasLetters(group)) return undefined;
+    if (wakeDueLetters(earlyLetters, isReached)) return "again";
     const step = this.#first(letters);
-    if (step !== undefined || dead.cursor >= Math.min(lettersEnd, dead.redriveTo)) return step;
-    return this.#sortLetter() ?? this.#advance(dead, 0);
+    if (typeof step === "object" && keepIfEarly(earlyLetters, step, isReached)) {
+      this.#charge(1);
+      return "again";
+    }
+    if (step !== undefined) return step;
+    const to = Math.min(lettersEnd, dueLettersEnd(group, isReached));
+    if (group.dead.cursor >= to) return undefined;
+    return this.#sortLetter() ?? this.#advance(group.dead, 0, to);
   }
 
   #sortLetter(): Step {
     const { unsorted } = this.#queues;
     const lane = this.#first(unsorted) ?? this.#scan(unsorted);
     if (typeof lane !== "object") return lane;
-    this.#levelOf(lane).letters.ready.push(lane);
+    const { retries, letters } = this.#levelOf(lane);
+    (isRetry(lane) ? retries : letters).ready.push(lane);
     this.#charge(1);
     return "again";
+  }
+
+  /** Each redrive starts the survey again. One letter per step could not keep up with frequent redrives. */
+  #surveyLetters(): Step {
+    const first = this.#surveyLetter();
+    let step = first;
+    for (let count = 1; step === "again" && count < limits.surveyedLettersPerStep; count++) {
+      step = this.#surveyLetter();
+    }
+    return first;
   }
 
   /**

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as limits from "./limits.ts";
 import { setProgress } from "./progress.ts";
+import { applyResult } from "./results.ts";
 import { Fixture, POLL } from "./testing/fixture.ts";
 
 test("progress frees its memory when it is replaced, its record finishes, or its lease expires", () => {
@@ -19,4 +20,16 @@ test("progress frees its memory when it is replaced, its record finishes, or its
   fixture.pass(POLL.leaseMs);
   setProgress(lane, 1, "1");
   assert.deepEqual([lane.progress, progressChars.total], [undefined, 0]);
+});
+
+test("a handler is slow only while its progress stays the same", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [1];
+  const [{ token } = assert.fail()] = fixture.lease({ leaseMs: limits.slowHandlerMsMin / 2 });
+  const slow = Array.from("123444445", (progress) => {
+    fixture.pass(limits.slowHandlerMsMin / 3);
+    applyResult(fixture.group, { lease: token, offset: 0, outcome: "extend", progress }, POLL);
+    return fixture.group.slow.size;
+  });
+  assert.equal(slow.join(""), "000000110");
 });

@@ -2,14 +2,20 @@
 import * as limits from "./limits.ts";
 import type { Lane } from "./state.ts";
 
-/** Does nothing unless the record is leased, or if the owner's share of the memory is used up. */
+/**
+ * A new value shows that the handler is not stuck. Does nothing unless the record is leased, or if the owner's share of
+ * the memory is used up.
+ */
 export function setProgress(lane: Lane, offset: number, text: string): void {
   if (offset < lane.from || offset >= (lane.lease?.to ?? 0)) return;
-  const { context, owner } = lane.source.group;
+  if (lane.progress?.get(offset) === text) return;
+  const { context, owner, slow } = lane.source.group;
   const more = costOf(text) - costOf(lane.progress?.get(offset));
   if (more > 0 && !context.progressChars.admits(owner, more)) return;
   context.progressChars.add(owner, more);
   (lane.progress ??= new Map()).set(offset, text);
+  lane.progressAtMs = context.nowMs;
+  slow.delete(lane);
 }
 
 /** Forgets the progress of the lane's records below `to`. */

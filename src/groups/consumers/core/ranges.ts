@@ -1,7 +1,7 @@
 /** Sets of offsets. */
 import { firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
-import type { Choice, Ranges } from "./values.ts";
+import type { Choice, Ranges, RedriveMark } from "./values.ts";
 
 /** Merges ranges into a sorted list without overlaps. The input may be unsorted and may contain empty ranges. */
 export function unionOf(...ranges: GroupRange[]): Ranges {
@@ -35,6 +35,11 @@ export function sizeOf(ranges: Ranges): number {
 
 export function rangesIn(choice: Choice | undefined): number {
   return choice === undefined ? 0 : choice.settled.length + choice.redriven.length;
+}
+
+/** The number of integers that the marks take to store. */
+export function numbersIn(marks: readonly RedriveMark[]): number {
+  return marks.reduce((sum, { letters, ends }) => sum + 2 + 2 * letters.length + ends.length, 0);
 }
 
 function complementOf(ranges: Ranges): Ranges {

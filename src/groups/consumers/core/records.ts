@@ -47,6 +47,11 @@ export interface SourceRecords {
   recordAt(offset: number, purpose: Purpose): Found | undefined;
 }
 
+/** The work that a group may still do in this turn of the event loop. */
+export interface Budget {
+  steps: number;
+}
+
 /** A range of consecutive offsets that have no records. `to` is its exclusive end. */
 export interface Hole {
   readonly to: number;

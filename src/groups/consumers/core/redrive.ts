@@ -1,21 +1,26 @@
-/** Selects the dead letters that a redrive delivers to the group again, and decides when delivery may start. */
+/** Selects the dead letters that a redrive delivers to the group again. `redrive-marks.ts` decides when. */
 import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
+import { isUnstarted } from "./early-letters.ts";
 import {
   canInsert,
+  dropLane,
   hasCapacityForLane,
   insertRecord,
+  isWaiting,
   laneKeyOf,
   lowestOf,
   openLane,
   requeue,
 } from "./lanes.ts";
+import * as limits from "./limits.ts";
 import { markDiscarded } from "./outcomes.ts";
 import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
 import { gapRange, indexAt } from "./records.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
-import type { Group, Source } from "./state.ts";
+import { mayOpenEarly } from "./redrive-marks.ts";
+import type { Group, Lane, Source } from "./state.ts";
 import type { Choice, Ranges } from "./values.ts";
 
 /** The topic of a group's dead letters. */
@@ -65,15 +70,17 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // To redrive a dead letter that the group has already read past, its cursor in the dead-letter topic must move back.
-  // Reject this while dead letters from an earlier redrive are still in progress. Moving the cursor back does not
+  // To redrive a dead letter that the group has already read past, its cursor in the dead-letter topic must move back,
+  // which closes the open lanes. Reject this if one of them has begun its first letter. Moving the cursor back does not
   // redeliver finished dead letters, because the group reads only the selected offsets.
-  if (first !== undefined && first < dead.cursor && dead.lanes.size > 0) {
-    throw behindRedrive(group, first);
-  }
+  const closed = first !== undefined && first < dead.cursor ? [...dead.lanes.values()] : [];
+  if (closed.some(hasBegun)) throw behindRedrive(group, first as number);
   let unfinishedFrom = dead.cursor;
   for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
-  const running = within(group.choice?.redriven ?? settledOf(group), unfinishedFrom, Infinity);
+  const selected = group.choice?.redriven ?? settledOf(group);
+  const running =
+    closed.length > 0 ? unfinishedIn(group, selected) : within(selected, unfinishedFrom, Infinity);
+  if (running === undefined) throw behindRedrive(group, first as number);
   const choice = {
     settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
     redriven: unionOf(...running, ...redrive),
@@ -81,6 +88,10 @@ export function chooseLetters(
   checkCapacity(group, choice);
   setChoice(group, choice);
   markDiscarded(dead.outcomes, discard);
+  for (const lane of closed) {
+    dropLane(lane);
+    context.changes.lane(lane);
+  }
   if (dead.lanes.size === 0) dead.cursor = choice.redriven[0]?.from ?? dead.cursor;
   dead.redriveTopicId = topicId;
   dead.redriveTo = Math.max(dead.cursor, choice.redriven.at(-1)?.to ?? 0);
@@ -98,20 +109,16 @@ export function redriveBehind(group: Group, offset: number, keyHash: number): bo
   const key = laneKeyOf(group, offset, keyHash);
   if (before === undefined || offset >= dead.cursor || dead.lanes.size === 0) return false;
   const shared = dead.lanes.get(key);
-  const fits = shared === undefined ? hasCapacityForLane(group) : canInsert(shared, offset);
-  if (!fits || dead.behind.size > 0) return false;
+  const fits =
+    shared === undefined
+      ? hasCapacityForLane(group) && mayOpenEarly(group)
+      : canInsert(shared, offset);
   // Deselect the finished letters. Those with the same key would otherwise seem to belong to the new lane.
-  const open = [...dead.lanes.values()].flatMap(({ hasHead, from, later }) =>
-    hasHead && group.order !== "partition" ? [from, ...(later?.slice(0, later.length) ?? [])] : [],
-  );
-  if (open.length > baseLimits.letterRangesMax) return false;
-  const rangeOf = (from: number): GroupRange => ({ from, to: from + 1 });
-  // With the order "partition", the lane does not list its offsets.
-  const restFrom = group.order === "partition" && shared ? shared.from : dead.cursor;
-  const rest = within(before.redriven, restFrom, Infinity);
+  const running = fits ? unfinishedIn(group, before.redriven) : undefined;
+  if (running === undefined) return false;
   const choice = {
     settled: unionOf(...before.settled, rangeOf(offset)),
-    redriven: unionOf(...open.map(rangeOf), ...rest, rangeOf(offset)),
+    redriven: unionOf(...running, rangeOf(offset)),
   };
   checkCapacity(group, choice);
   setChoice(group, choice);
@@ -124,6 +131,28 @@ export function redriveBehind(group: Group, offset: number, keyHash: number): bo
   context.changes.lane(lane);
   requeue(lane);
   return true;
+}
+
+function hasBegun(lane: Lane): boolean {
+  return lane.lease !== undefined || !isUnstarted(lane) || isWaiting(lane);
+}
+
+/** The unfinished part of the `selected` letters. Undefined if their offsets are not all in memory, or are too many. */
+function unfinishedIn({ dead, order }: Group, selected: Ranges): Ranges | undefined {
+  const lanes = [...dead.lanes.values()];
+  // With the order "partition", the lane does not list its offsets.
+  if (order === "partition") return within(selected, lanes[0]?.from ?? dead.cursor, Infinity);
+  if (dead.behind.size > 0 || dead.pending > limits.groupLanesMax) return undefined;
+  const offsets = lanes.flatMap(({ hasHead, from, later }) =>
+    hasHead ? [from, ...(later?.slice(0, later.length) ?? [])] : [],
+  );
+  const open = unionOf(...offsets.map(rangeOf));
+  if (open.length > baseLimits.letterRangesMax) return undefined;
+  return unionOf(...open, ...within(selected, dead.cursor, Infinity));
+}
+
+function rangeOf(from: number): GroupRange {
+  return { from, to: from + 1 };
 }
 
 /** Whether the group has redriven dead letters that it has not ended. */
@@ -161,16 +190,6 @@ function behindRedrive({ name }: Group, offset: number): ProglogError {
     "GROUP_IN_USE",
     `the group "${name}" is still processing dead letters after offset ${offset}: try again when they are finished, or skip them (proglog group skip --redriven)`,
     { details: { group: name } },
-  );
-}
-
-/**
- * Whether the group may start reading redriven dead letters. An ordered group first delivers the records that were
- * appended before the redrive began, so it must have read each partition up to `endAtRedrive`.
- */
-export function isRedriveDue({ order, partitions }: Group): boolean {
-  return (
-    order === "none" || partitions.every(({ cursor, endAtRedrive = 0 }) => cursor >= endAtRedrive)
   );
 }
 

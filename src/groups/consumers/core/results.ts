@@ -6,6 +6,7 @@ import { endLease, extendLease } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { setProgress } from "./progress.ts";
+import { releaseIdsBelow } from "./running-ids.ts";
 import type { Group, Lane, LaneLease } from "./state.ts";
 import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
@@ -62,6 +63,7 @@ export function applyResult(
   }
   if (offset > lane.from) finish(lane, offset, "done");
   if (outcome === "extend") {
+    releaseIdsBelow(lane, offset);
     extendLease(lane, lease);
     if (result.progress) setProgress(lane, result.progressOffset ?? offset, result.progress);
   } else if (outcome === "done" && !isUnfinished) {
@@ -115,6 +117,7 @@ export function restartLease(group: Group, text: string, fromMs: number): void {
 
 function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
   if (offset + 1 < lease.to) {
+    releaseIdsBelow(lane, offset + 1);
     extendLease(lane, lease);
     return;
   }

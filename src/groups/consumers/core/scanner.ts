@@ -4,11 +4,10 @@
  * the stored state has each lane's record count, but not all its offsets.
  */
 import { firstIndexWhere } from "#base";
-import type { Budget } from "./cursor.ts";
 import { countMarked, requeue, remember } from "./lanes.ts";
 import { markUnknown } from "./outcomes.ts";
 import { indexAt } from "./records.ts";
-import type { KeyRange, SourceRecords } from "./records.ts";
+import type { Budget, KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
 /**

@@ -14,6 +14,7 @@ import type {
   LaneValue,
   LeaseValue,
   Outcomes,
+  RedriveMark,
   SourceValue,
 } from "./values.ts";
 
@@ -83,6 +84,10 @@ export class Lane implements LaneValue {
   later: Deque<number> | undefined = undefined;
   /** When the worker started on the lane's first record, in monotonic time. Used to detect slow handlers. */
   runsSinceMs = 0;
+  /** The job ids of the leased records, in offset order. See `running-ids.ts`. */
+  heldIds: HeldId[] | undefined = undefined;
+  /** When the handler last reported a different progress, in monotonic time. */
+  progressAtMs = 0;
   /** The JSON text that the handler last reported for each leased record, by offset. See `progress.ts`. */
   progress: Map<number, string> | undefined = undefined;
   /**
@@ -148,11 +153,6 @@ export class Source implements SourceValue {
   readonly behind: Set<Lane> = new Set();
   /** The number of unfinished records in this source's lanes: the sum of their `count` fields. */
   pending = 0;
-  /**
-   * The partition's end offset when the redrive began. Records below it are delivered before any redriven dead letter
-   * with the same key. This offset is not stored: a new leader uses the partition's current end offset instead.
-   */
-  endAtRedrive: number | undefined = undefined;
 
   constructor(group: Group, partition: number, cursor: number) {
     this.group = group;
@@ -160,6 +160,37 @@ export class Source implements SourceValue {
     this.cursor = cursor;
     this.outcomes = outcomesFrom(cursor, group.epoch);
   }
+}
+
+/** The lanes whose first dead letter is not due yet, by the mark that they wait for. See `redrive-marks.ts`. */
+export type EarlyLetters = Map<RedriveMark, List<Lane>>;
+
+/** The jobs with one id. It exists while the id is held or has a `next` lane. */
+export interface IdTurns {
+  readonly id: number;
+  /** Can exceed 1 only with leases that release 0.8.0 or earlier has granted. */
+  holders: number;
+  /** The woken lane for which the free id is reserved. Only a lane with a lower rank may take the id first. */
+  next: { readonly lane: Lane; readonly rank: number } | undefined;
+  /** The waiting lanes by rank, most urgent first. */
+  queues: (List<Lane> | undefined)[] | undefined;
+}
+
+export interface HeldId {
+  readonly offset: number;
+  readonly turns: IdTurns;
+}
+
+/** See `running-ids.ts`. */
+export class RunningIds {
+  /** Keyed by the id's hash. */
+  readonly turns: Map<number, IdTurns> = new Map();
+  /** The inverse of `IdTurns.next`. */
+  readonly reserved: Map<Lane, IdTurns> = new Map();
+  /** The restored leases whose ids are not all known, each with the next offset to read. */
+  readonly restored: Map<Lane, number> = new Map();
+  /** The lanes that wait because the record of a restored lease is gone or unreadable, and could have any id. */
+  readonly blocked: List<Lane> = new List();
 }
 
 export class Group implements GroupValue {
@@ -173,6 +204,7 @@ export class Group implements GroupValue {
   epoch: number;
   isPaused: boolean;
   choice: Choice | undefined = undefined;
+  marks: readonly RedriveMark[] = [];
 
   readonly partitions: Source[] = [];
   readonly dead: Source;
@@ -197,8 +229,12 @@ export class Group implements GroupValue {
   /** The leased lanes whose handlers are slow. */
   readonly slow: Set<Lane> = new Set();
 
-  /** Lanes that can be leased now. Those in `probes` are suspected of crashing workers; see `probes.ts`. */
+  /**
+   * Lanes that can be leased now. Those in `retries` begin with a failed or postponed record that is due. Those in
+   * `probes` are suspected of crashing workers; see `probes.ts`.
+   */
   readonly ready: List<Lane> = new List();
+  readonly retries: List<Lane> = new List();
   readonly probes: List<Lane> = new List();
   /**
    * Lanes that are waiting to be leased in offset order. After a cache miss, `Offer.#beginPass` sorts the leasable
@@ -217,6 +253,8 @@ export class Group implements GroupValue {
    * dead letters as well as a normal lane. See `parkIfTwinned`.
    */
   readonly parked: Map<number, List<Lane>> = new Map();
+  readonly earlyLetters: EarlyLetters = new Map();
+  readonly ids: RunningIds = new RunningIds();
 
   /** Keyed by `requestKey`. */
   readonly grants: Map<string, Grant> = new Map();
@@ -234,6 +272,8 @@ export class Group implements GroupValue {
   visitedPartition = 0;
   visitLanes = 0;
   scansNewest = false;
+  /** Retries and other records take turns while both are ready, so that neither kind can starve the other. */
+  isRetryNext = true;
   /** When the group's timer fires, in monotonic time; Infinity if none is set. */
   wakeAtMs: number = Infinity;
   /**
@@ -391,6 +431,8 @@ export class Context {
   elapsedMs = 0;
   /** See `Clock.isManual`. */
   hasManualClock = false;
+  /** Whether the log has reached `REDRIVE_MARKS_LEVEL`. */
+  storesMarks = false;
   /** The serial number of the next entry: the offset of its state record, plus one. */
   serial = 1;
   changes: Changes = new Changes();
@@ -399,6 +441,7 @@ export class Context {
   readonly awake: Set<Group> = new Set();
   readonly lanes: Shares = new Shares(limits.lanesMax);
   readonly letterRanges: Shares = new Shares(limits.allLetterRangesMax);
+  readonly markNumbers: Shares = new Shares(limits.allMarkNumbersMax);
   readonly cancelledRanges: Shares = new Shares(limits.allCancelledRangesMax);
   readonly progressChars: Shares = new Shares(limits.allProgressCharsMax);
   /**

@@ -25,6 +25,16 @@ export interface GroupValue {
    * `redriveTo` have been redriven, and no others.
    */
   readonly choice?: Choice | undefined;
+  /** The marks of the unfinished redrives, oldest first. They are stored only from `REDRIVE_MARKS_LEVEL` on. */
+  readonly marks?: readonly RedriveMark[];
+}
+
+/** The place of one redrive in the queue. See `redrive-marks.ts`. */
+export interface RedriveMark {
+  /** The offsets of the redriven letters. */
+  readonly letters: Ranges;
+  /** The end offset of each partition at the time of the redrive. */
+  readonly ends: readonly number[];
 }
 
 /** Ranges in ascending order that are not empty, adjacent or overlapping. */

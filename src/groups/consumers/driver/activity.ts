@@ -1,12 +1,14 @@
 /** The work that remains for the workers. Only a test server uses this. */
 import {
+  dueLettersEnd,
   hasCapacityForLane,
+  hasDueLetters,
   hasPrioritizedLanes,
   hasReservedLane,
-  isRedriveDue,
+  hasReadTo,
   waitsForAttempt,
 } from "#groups/consumers/core";
-import type { Group, Source } from "#groups/consumers/core";
+import type { Group, RedriveMark, Source } from "#groups/consumers/core";
 import type { ActiveGroups } from "./active-groups.ts";
 import * as limits from "./limits.ts";
 import { roomIn } from "./options.ts";
@@ -126,16 +128,18 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
  */
 function hasRecords(groups: ActiveGroups, group: Group): boolean {
   if (groups.waitingResults.isFull(group)) return false;
-  const { ready, probes, pass, unread, starved, dead, partitions } = group;
-  if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;
-  if (hasPrioritizedLanes(group)) return true;
+  const { ready, retries, probes, pass, unread, starved, dead, partitions } = group;
+  const lists = [ready, retries, probes, pass, unread, starved];
+  if (lists.some(({ first }) => first !== undefined)) return true;
+  const isReached = (mark: RedriveMark): boolean => hasReadTo(group, mark);
+  if (hasPrioritizedLanes(group) || hasDueLetters(group.earlyLetters, isReached)) return true;
   const isFull = group.lacksLane && !hasCapacityForLane(group);
   const canAdvance = (source: Source | undefined, end: number): boolean =>
     (!isFull || (source !== undefined && hasReservedLane(source))) &&
     (source?.cursor ?? 0) < end &&
     (group.order !== "partition" || !source?.lanes.size);
   return (
-    (canAdvance(dead, dead.redriveTo) && isRedriveDue(group)) ||
+    canAdvance(dead, dueLettersEnd(group, isReached)) ||
     partitionsOf(groups.deps.topics, group).some(({ partition, stableOffset }) =>
       canAdvance(partitions[partition], stableOffset),
     )

@@ -1,14 +1,26 @@
 /** The steps that operators' commands share with the calls that change single jobs. */
-import { CONSUMERS_TOPIC, CONTROLS_SETTINGS, ProglogError, reported } from "#base";
+import {
+  CONSUMERS_TOPIC,
+  CONTROLS_SETTINGS,
+  ProglogError,
+  REDRIVE_MARKS_LEVEL,
+  reported,
+} from "#base";
 import type { ChangeGroupResponse } from "#base";
-import { chooseLetters, redriveBehind, settledOf, within } from "#groups/consumers/core";
+import {
+  chooseLetters,
+  markRedrive,
+  redriveBehind,
+  settledOf,
+  within,
+} from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
-import { findPartition } from "#server/service";
+import { failureOf } from "#server/service";
 import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
 import { lettersOf } from "./dead-topics.ts";
-import { countLetters } from "./progress.ts";
+import { countLetters, partitionsOf } from "./progress.ts";
 import { attempt } from "./round.ts";
 
 /** Throws `UNKNOWN_GROUP`. */
@@ -73,8 +85,21 @@ export function ownLetters(groups: ActiveGroups, group: Group): PartitionReader 
   return lettersOf(groups.deps.topics, group);
 }
 
-export function markEnds({ deps }: ActiveGroups, { topic, partitions }: Group): void {
-  for (const [partition, source] of partitions.entries()) {
-    source.endAtRedrive = findPartition(deps.topics, { topic, partition }).stableOffset;
-  }
+/** Places the letters that were just redriven behind the records that exist now. */
+export function markEnds({ deps }: ActiveGroups, group: Group): void {
+  markRedrive(
+    group,
+    partitionsOf(deps.topics, group).map(({ stableOffset }) => stableOffset),
+  );
+}
+
+/**
+ * Raises the log to `REDRIVE_MARKS_LEVEL` if the group has dead letters and the cluster allows it. A redrive also works
+ * below that level, so a failure to rise is ignored.
+ */
+export async function allowMarks({ deps: { topics } }: ActiveGroups, group: Group): Promise<void> {
+  if ((topics.featureLevel ?? Infinity) >= REDRIVE_MARKS_LEVEL) return;
+  if (!lettersOf(topics, group)?.stableOffset) return;
+  if (topics.levelRejection?.(REDRIVE_MARKS_LEVEL) !== undefined) return;
+  await topics.requireLevel?.(REDRIVE_MARKS_LEVEL, "a redrive").catch(failureOf);
 }

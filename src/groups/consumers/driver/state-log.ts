@@ -5,6 +5,7 @@ import {
   encodeBatch,
   isInternalName,
   ProglogError,
+  REDRIVE_MARKS_LEVEL,
 } from "#base";
 import type { AppendedBatch, RecordHeader, RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
@@ -71,13 +72,15 @@ export class StateLog {
 
   /** Makes `dispatcher` begin the next state record, at the monotonic time `nowMs`. */
   begin(dispatcher: Dispatcher, nowMs: number): void {
-    const { clock } = this.#deps;
+    const { clock, topics } = this.#deps;
     dispatcher.begin({
       nowMs,
       wallMs: clock.now(),
       offset: this.next,
       skippedMs: clock.skippedMs?.(),
       isManual: clock.isManual,
+      // Entries commit in order, so an uncommitted level is enough.
+      storesMarks: (topics.featureLevel ?? Infinity) >= REDRIVE_MARKS_LEVEL,
     });
   }
 

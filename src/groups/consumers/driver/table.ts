@@ -20,7 +20,14 @@ import type {
   LanePosition,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
-import { allowControls, findGroup, markEnds, ownLetters, settleLetters } from "./controls.ts";
+import {
+  allowControls,
+  allowMarks,
+  findGroup,
+  markEnds,
+  ownLetters,
+  settleLetters,
+} from "./controls.ts";
 import { LaneKeys } from "./lane-keys.ts";
 import type { Leadership } from "./leadership.ts";
 import { descriptionOf, progressIn, summaryOf, topicOf } from "./progress.ts";
@@ -130,8 +137,10 @@ export class OperatorTable implements ConsumerTable {
     });
   }
 
-  redrive(key: ConsumerKey): Promise<number> {
+  async redrive(key: ConsumerKey): Promise<number> {
     const { core } = this.#groups;
+    const known = this.#groups.find(key.group, key.topic);
+    if (known !== undefined) await allowMarks(this.#groups, known);
     return this.#change(key, (group) => {
       const letters = ownLetters(this.#groups, group);
       if (letters === undefined) return 0;
@@ -152,6 +161,7 @@ export class OperatorTable implements ConsumerTable {
     const named = this.#find(request);
     if (retry !== undefined) laneAt(named, retry);
     await this.raiseLevel();
+    if (request.redrive?.length) await allowMarks(this.#groups, named);
     let lanes: Lane[] = [];
     let retried = 0;
     const retrySome = ({ context }: Group): void => {

@@ -3,8 +3,8 @@
  * need no cleanup when a record is erased.
  */
 import type { GroupWait } from "#base";
-import { DEAD_LETTERS, hasCapacityForLane, isRedriveDue } from "#groups/consumers/core";
-import type { Group, Source } from "#groups/consumers/core";
+import { awaitsMark, blockerOfIds, DEAD_LETTERS, hasCapacityForLane } from "#groups/consumers/core";
+import type { Group, Lane, Source } from "#groups/consumers/core";
 import type { PartitionReader, Topics } from "#server/service";
 import { logOf } from "./gone-heads.ts";
 import type { GroupRecords } from "./group-records.ts";
@@ -53,8 +53,8 @@ export class Waits {
   forOperators(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
     const stopped = logs.find((log) => this.#stoppedMs(group, log, nowMs) >= 0);
     const waits = waitsOf(group, stopped, nowMs);
-    const { dead, parked, name } = group;
-    if (parked.size > 0 || (dead.cursor < dead.redriveTo && !isRedriveDue(group))) {
+    const { parked, name } = group;
+    if (parked.size > 0 || awaitsMark(group)) {
       const message = `redriven dead letters of the group "${name}" are waiting for records that were appended before the redrive: if one of those records is stuck, retry or skip it`;
       waits.push({ reason: "redrive-behind", message });
     }
@@ -93,6 +93,12 @@ export function unreadableWaitOf(group: Group, records: GroupRecords | undefined
   return [];
 }
 
+function nameOfHead({ source: { partition }, from }: Lane): string {
+  return partition === DEAD_LETTERS
+    ? `the dead letter at offset ${from}`
+    : `offset ${from} of partition ${partition}`;
+}
+
 function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: number): GroupWait[] {
   const { name, laneCount } = group;
   const waits: GroupWait[] = [];
@@ -110,14 +116,14 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
   }
   const [slow] = group.slow;
   if (slow !== undefined) {
-    const { partition } = slow.source;
-    const record =
-      partition === DEAD_LETTERS
-        ? `the dead letter at offset ${slow.from}`
-        : `offset ${slow.from} of partition ${partition}`;
     const others = group.slow.size > 1 ? ` (${group.slow.size} handlers are slow)` : "";
-    const message = `a handler in the group "${name}" has been running for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s on ${record}${others}: if it is stuck, set a handler timeout or run proglog group skip`;
+    const message = `a handler in the group "${name}" has been running for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s on ${nameOfHead(slow)}${others}: if it is stuck, set a handler timeout or run proglog group skip`;
     waits.push({ reason: "slow-handler", message });
+  }
+  const blocker = blockerOfIds(group);
+  if (blocker !== undefined) {
+    const message = `jobs with a jobId in the group "${name}" are waiting for the handler of ${nameOfHead(blocker)}, because the new leader cannot read that record's id: if the handler is stuck, run proglog group skip`;
+    waits.push({ reason: "unknown-job-id", message });
   }
   if (stopped !== undefined) {
     const message = `the group "${name}" is waiting for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: run proglog transaction list for details`;

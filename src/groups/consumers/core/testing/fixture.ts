@@ -1,5 +1,6 @@
 /** A test fixture that runs one consumer group in memory. Arrays stand in for the partitions and the state topic. */
 import assert from "node:assert/strict";
+import { JOB_ID_HEADER } from "#base";
 import type { ConsumerOrder, WorkOutcome } from "#base";
 import { replay } from "../codec.ts";
 import { Dispatcher } from "../dispatcher.ts";
@@ -9,7 +10,7 @@ import type { Offered, Poll } from "../choose-leases.ts";
 import type { Found, KeyRange, SourceRecords } from "../records.ts";
 import { applyResult } from "../results.ts";
 import type { Verdict } from "../results.ts";
-import type { Group, Source } from "../state.ts";
+import type { Group, LaneLimits, Source } from "../state.ts";
 import type { StoredGroups } from "../values.ts";
 
 export const POLL: Poll = {
@@ -27,6 +28,8 @@ export const POLL: Poll = {
 export class ArrayRecords implements SourceRecords {
   /** The key hash at each offset, or undefined for an erased record. */
   keys: (number | undefined)[] = [];
+  /** The job id at each offset, if the record has one. */
+  ids: (string | undefined)[] = [];
   /** The offsets that never had a record, as opposed to erased ones. */
   readonly gaps: Set<number> = new Set<number>();
   lowest = 0;
@@ -61,7 +64,10 @@ export class ArrayRecords implements SourceRecords {
   recordAt(offset: number): Found | undefined {
     if (!this.isInMemory()) return undefined;
     if (!this.exists(offset)) return { kind: "gone" };
-    const record = { offset, term: 1, timestampMs: 1, key: null, value: null, headers: [] };
+    const id = this.ids[offset];
+    const headers =
+      id === undefined ? [] : [{ key: JOB_ID_HEADER, value: new TextEncoder().encode(id) }];
+    const record = { offset, term: 1, timestampMs: 1, key: null, value: null, headers };
     return { kind: "record", record, bytes: 100 };
   }
 }
@@ -76,6 +82,10 @@ export class Fixture {
   nowMs = 1_000;
   /** If set, the wall clock is manual, and shows this time. */
   manualMs: number | undefined;
+  storesMarks = true;
+  /** If set, the topic has priorities, and this has the original partition of each dead letter. */
+  origins: number[] | undefined;
+  laneLimits: LaneLimits | undefined;
 
   constructor(order: ConsumerOrder, partitionCount = 1) {
     this.partitions = Array.from({ length: partitionCount }, () => new ArrayRecords());
@@ -97,9 +107,15 @@ export class Fixture {
     this.partitions[partition] ?? this.letters;
 
   begin(): void {
-    const { nowMs, manualMs } = this;
+    const { nowMs, manualMs, storesMarks } = this;
     const manual = { isManual: manualMs !== undefined, skippedMs: manualMs };
-    this.core.begin({ nowMs, wallMs: manualMs ?? nowMs, offset: this.log.length, ...manual });
+    this.core.begin({
+      nowMs,
+      wallMs: manualMs ?? nowMs,
+      offset: this.log.length,
+      storesMarks,
+      ...manual,
+    });
   }
 
   commit(): StateEntry {
@@ -123,7 +139,7 @@ export class Fixture {
 
   /** Simulates a leader change: discards uncommitted changes, and restores the group from its stored state. */
   failOver(): void {
-    this.core = new Dispatcher();
+    this.core = new Dispatcher(this.laneLimits);
     this.begin();
     Array.from(this.core.restore(this.stored()));
   }
@@ -135,7 +151,13 @@ export class Fixture {
   }
 
   offer(poll: Partial<Poll> = {}): Offered[] {
-    return new Offer(this.group, this.recordsOf).take({ ...POLL, ...poll });
+    const { origins } = this;
+    const offer = new Offer(
+      this.group,
+      this.recordsOf,
+      origins && (({ offset }) => origins[offset]),
+    );
+    return offer.take({ ...POLL, ...poll });
   }
 
   lease(poll: Partial<Poll> = {}): Offered[] {

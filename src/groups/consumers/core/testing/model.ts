@@ -38,10 +38,12 @@ export class Model {
   readonly #firstDone = new Set<string>();
   readonly #held: Held[] = [];
   readonly #hasGaps: boolean;
+  readonly #hasIds: boolean;
   #finishedCount = 0;
 
   constructor(seed: number) {
     this.#hasGaps = seed % 3 === 0;
+    this.#hasIds = seed % 5 < 2;
     const random = (this.#random = seededRandom(seed));
     this.#fixture = new Fixture(ORDERS[seed % ORDERS.length] as ConsumerOrder, 2);
     for (const records of this.#fixture.partitions) {
@@ -86,6 +88,7 @@ export class Model {
     if (kind < 12) {
       for (let count = below(random, 8); count > 0; count--) {
         if (this.#hasGaps && chance(random, 0.4)) records.addGap(1 + below(random, 5));
+        if (this.#hasIds && chance(random, 0.7)) records.ids[records.end] = `id${below(random, 4)}`;
         records.keys.push(chance(random, 0.1) ? NO_KEY : below(random, 4));
       }
     } else if (kind < 40) {
@@ -131,6 +134,13 @@ export class Model {
       const isSame = (other: Held): boolean => other.partition === partition && other.key === key;
       const isValid = (other: Held): boolean => other.validUntilMs > fixture.nowMs;
       assert.ok(!this.#held.some((other) => isSame(other) && isValid(other)), "one valid lease");
+      const running = this.#held
+        .filter(isValid)
+        .flatMap((other) => this.#idsOf(other.lease, other.next));
+      for (const id of this.#idsOf(lease, lease.from)) {
+        assert.ok(!running.includes(id), "one job with an id runs at a time");
+        running.push(id);
+      }
       const earlier = this.#unhandled(partition, lease.from);
       assert.ok(!earlier.some((offset) => this.#keyOf(partition, offset) === key), "in order");
       assert.ok(
@@ -214,6 +224,14 @@ export class Model {
       assert.deepEqual(textsOf(lanes.values()), textsOf(source.lanes.values()));
       assert.equal(source.pending, pendingOf(source));
     }
+  }
+
+  /** The job ids of the lease's records from `from` on, except those that are finished. */
+  #idsOf({ source: { partition }, records }: Offered, from: number): string[] {
+    const { ids } = this.#fixture.partitions[partition] as ArrayRecords;
+    const isOpen = (offset: number): boolean =>
+      offset >= from && this.#handled[partition]?.has(offset) !== true;
+    return records.flatMap(({ offset }) => (isOpen(offset) ? (ids[offset] ?? []) : []));
   }
 
   #keyOf(partition: number, offset: number): number {

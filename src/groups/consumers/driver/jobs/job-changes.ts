@@ -4,9 +4,9 @@
  */
 import { CANCEL_LEVEL, deadTopicOf, Deque, ProglogError, reported } from "#base";
 import { cancel, makeRoomToCancel, retryNow } from "#groups/consumers/core";
-import type { Group } from "#groups/consumers/core";
+import type { Group, Lane } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
-import { allowControls, findGroup, redriveLetter } from "../controls.ts";
+import { allowControls, allowMarks, findGroup, redriveLetter } from "../controls.ts";
 import { jobLookupPassesMax } from "../limits.ts";
 import { attempt } from "../round.ts";
 import type { JobHost } from "./job-host.ts";
@@ -85,16 +85,17 @@ export class JobChanges {
     const deadTopic = deadTopicOf(findGroup(groups, key));
     if (job.isStale) await job.resolve();
     const found = await this.#find(call);
-    if (found.state === "retrying") {
-      return this.#change(call, ({ state, place }) => {
-        if (state !== "retrying" || place?.lane === undefined) return false;
-        retryNow(place.lane);
-        return true;
+    if (retryLaneOf(found) !== undefined) {
+      return this.#change(call, (finding) => {
+        const lane = retryLaneOf(finding);
+        if (lane !== undefined) retryNow(lane);
+        return lane !== undefined;
       });
     }
     if (found.state !== "dead") return false;
     check(caller, "letters");
     await allowControls(this.#host);
+    await allowMarks(groups, findGroup(groups, key));
     return groups.deps.pinning(deadTopic, () => this.#redrive(call));
   }
 
@@ -184,6 +185,11 @@ async function withReads<T extends boolean | Finding>(look: () => Promise<T | Re
 
 function isCancellable({ state }: Finding): boolean {
   return state === "waiting" || state === "retrying";
+}
+
+/** The lane of a retrying or postponed job. */
+function retryLaneOf({ state, place, nextAttemptAtMs = 0 }: Finding): Lane | undefined {
+  return state === "retrying" || nextAttemptAtMs > 0 ? place?.lane : undefined;
 }
 
 export function check(caller: JobChanger, need: Parameters<JobChanger["rejection"]>[0]): void {

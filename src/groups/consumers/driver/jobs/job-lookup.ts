@@ -297,11 +297,10 @@ export function findingOfHead(lane: Lane, isLeased: boolean): Finding {
   const attempts = lane.failures + lane.expiries + (isLeased ? 1 : 0);
   // A postponed job that is due is queued like any other. Clients tell the two kinds apart by this time.
   const isQueued = headStateOf(lane) === "waiting";
-  return {
-    state,
-    attempts,
-    nextAttemptAtMs: state === "active" || isQueued ? 0 : lane.notBeforeMs,
-  };
+  if (state === "active" || isQueued) return { state, attempts, nextAttemptAtMs: 0 };
+  // After an expired lease or a manual retry, the next attempt has no time of its own, and is due now.
+  const dueAtMs = state === "retrying" ? lane.source.group.context.wallMs : 0;
+  return { state, attempts, nextAttemptAtMs: lane.notBeforeMs || dueAtMs };
 }
 
 export function contentOf({ headers }: LeasedRecord, keyHash: number): Tracked["content"] {

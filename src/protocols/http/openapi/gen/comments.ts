@@ -37,7 +37,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "GetJob": "Like GetJobState, with the job's record and priority. It needs the permission `consume`.",
   "WaitForJobs": "Waits until at least one of the given jobs is finished, dead, cancelled or unknown. It needs the permission `consume`.",
   "CancelJob": "Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord, and raise the log to feature level 8.",
-  "RetryJob": "Redrives a dead job, or runs a retrying job now. It needs the same permissions as RedriveGroup.",
+  "RetryJob": "Redrives a dead job, or runs a retrying or postponed job now. It needs the same permissions as RedriveGroup.",
   "ListJobs": "Returns one page of a group's jobs in one state. It needs the permission `consume`, for dead jobs also on the dead-letter queue.",
   "CancelJobs": "Stops all of a group's jobs in one state, and leaves running jobs, schedules and later appends alone. It needs the same permission as CancelJob: for delayed jobs also `produce`, and for dead jobs also on the dead-letter queue. If it fails midway, some jobs are cancelled.",
   "GetJobCounts": "Counts a group's jobs by state. It needs the permission `consume`.",

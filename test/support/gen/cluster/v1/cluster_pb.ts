@@ -6349,7 +6349,7 @@ export const Cluster: GenService<{
     output: typeof JobChangeSchema;
   },
   /**
-   * Redrives a dead job, or runs a retrying job now. It needs the same permissions as RedriveGroup.
+   * Redrives a dead job, or runs a retrying or postponed job now. It needs the same permissions as RedriveGroup.
    *
    * @generated from rpc cluster.v1.Cluster.RetryJob
    */
