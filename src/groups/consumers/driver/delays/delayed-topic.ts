@@ -177,7 +177,7 @@ export class DelayedTopic {
     );
     const endings = new JobEndings(host, this.source.name, records);
     const onResize = (count: number, ids: number): void => jobRoom.count(this, count, ids);
-    const hasRoom = (): boolean => jobRoom.admitsSoon(this, rows, 1);
+    const hasRoom = (): boolean => jobRoom.admitsRebuilt(this, rows);
     const room = { rowsMax: jobRoom.rowsMax, hasRoom, onResize };
     const storage = { deps, reader, reads, owner, signal, records };
     const rows: JobRows = new JobRows({ ...storage, ...room, host, topic: this.source, endings });

@@ -3,10 +3,12 @@ import { test } from "node:test";
 import { decodeBatch, encodeBatch, JOB_ID_HEADER } from "#base";
 import type { JobPosition, TargetedBatch } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
+import { keyOf } from "../delays/stored.ts";
 import * as driverLimits from "../limits.ts";
 import { addJob, CALLER, die, holderOf } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { JobRows } from "./job-rows.ts";
 
 /** One topic's share is 14 ids. */
 const FEW_IDS = { delayLimits: { ...driverLimits.delays, jobIdsMax: 16 } };
@@ -140,21 +142,25 @@ test("jobs whose id was evicted get it back, and keep it after they have finishe
     assert.equal(await meaningOf(rig, "a"), "waiting 0");
   }));
 
-test("a redrive of more ids than fit rejects new ids until it has made progress", () =>
+test("a redrive of more ids than fit rejects new ids until it has made progress", (t) =>
   withRig(async (rig) => {
+    const { mock } = t.mock.method(JobRows.prototype, "add");
     await rig.failOver(FEW_IDS);
-    await addJob(rig, "a");
-    await die(rig);
+    for (let at = 0; at < 16; at++) {
+      await addJob(rig, `old-${at}`);
+      await die(rig);
+    }
     await evictAll(rig);
     await rig.consumers.table?.redrive(KEY);
     await assert.rejects(addJob(rig, "new"), { details: { limit: "job_ids" } });
-    assert.equal(await holderOf(rig, "a"), 0);
-    for (let count = 0; count < 18; count++) await finishOne(rig);
-    await rig.pass(1_000);
-    assert.deepEqual(
-      [await holderOf(rig, "filler-17"), await holderOf(rig, "new")],
-      [18, undefined],
-    );
+    const rows = mock.calls[0]?.this as JobRows;
+    assert.deepEqual([rows.letters.isPaused, rows.get(keyOf("old-15"))], [true, undefined]);
+    await assert.rejects(addJob(rig, "old-15"), { details: { limit: "job_ids" } });
+    assert.equal(await holderOf(rig, "old-0"), 0);
+    for (let count = 0; count < 33; count++) await finishOne(rig);
+    for (let count = 0; count < 3; count++) await rig.pass(1_000);
+    assert.equal(await holderOf(rig, "filler-17"), 33);
+    assert.equal(await holderOf(rig, "new"), undefined);
   }));
 
 for (const source of ["record", "dead letter"]) {
@@ -181,14 +187,22 @@ for (const source of ["record", "dead letter"]) {
 
 test("a redriven job keeps its id after compaction has removed its record", () =>
   withRig(async (rig) => {
+    await rig.produce(["first"]);
+    await finishOne(rig);
     await addJob(rig, "a", KEYED);
     await die(rig);
     await addJob(rig, "b", KEYED);
     const change = { kind: "set", name: KEY.topic, settings: COMPACT_AT_ONCE } as const;
     await rig.replica.appends.changeTopic(change);
     await compactWhole(rig.replica, KEY.topic);
+    assert.deepEqual(
+      (await rig.read(KEY.topic)).map(({ offset }) => offset),
+      [0, 2],
+    );
+    await rig.failOver();
     await retry(rig, { jobId: "a" });
-    assert.equal(await holderOf(rig, "a"), 0);
+    // The first call has the letter read, which would restore the id even if it had been freed.
+    assert.deepEqual([await holderOf(rig, "a"), await holderOf(rig, "a")], [1, 1]);
   }));
 
 test("a retry by id leaves a dead job alone if its id is reused during the call", (t) =>

@@ -105,3 +105,11 @@ test("a sweep's work ends with its removals, or with its topic", () => {
   room.sweep();
   assert.equal(seen.sweeps, ends.length);
 });
+
+test("no row is rebuilt while the rows exceed their limit by too much", () => {
+  const { room, topic, rows } = fullRoom();
+  room.count(topic, limits.excessRowsMax + 1, -14);
+  assert.equal(room.admitsRebuilt(topic, rows), true);
+  room.count(topic, 1, 0);
+  assert.equal(room.admitsRebuilt(topic, rows), false);
+});

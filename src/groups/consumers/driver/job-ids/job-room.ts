@@ -75,7 +75,7 @@ export class JobRoom {
 
   /** Throws unless the topic may have `count` more unfinished ids. */
   check(topic: Topic, rows: JobRows, count: number): void {
-    if (this.admitsSoon(topic, rows, count)) return;
+    if (this.#admitsSoon(topic, rows, count)) return;
     throw limitError(
       "job_ids",
       `a new jobId cannot be stored: the topic "${topic.source.name}" has ${rows.idCount} unfinished ids, which is its share of the ${this.#byTopic.max} that fit into the server's memory. Let its groups catch up, delete abandoned groups, or give the servers more memory with the setting memory-limit`,
@@ -84,7 +84,7 @@ export class JobRoom {
 
   /** If `count` more ids do not seem to fit, searches all topics for jobs that have ended unnoticed. */
   async make(topic: Topic, rows: JobRows, count: number): Promise<void> {
-    if (this.admitsSoon(topic, rows, count)) return;
+    if (this.#admitsSoon(topic, rows, count)) return;
     if (this.#deps.clock.monotonic() < this.#nextReviewAtMs) return;
     await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
   }
@@ -177,8 +177,13 @@ export class JobRoom {
     return this.#byTopic.admits(source.name, count) && this.#byOwner.admits(owner, count);
   }
 
+  /** Whether a row may be rebuilt for a redriven job. The rows that it should displace may be redriven too. */
+  admitsRebuilt(topic: Topic, rows: JobRows): boolean {
+    return this.#rowCount < this.rowsMax + limits.excessRowsMax && this.#admitsSoon(topic, rows, 1);
+  }
+
   /** Whether the topic may have `count` more unfinished ids, once its oldest jobs have been reviewed. */
-  admitsSoon(topic: Topic, rows: JobRows, count: number): boolean {
+  #admitsSoon(topic: Topic, rows: JobRows, count: number): boolean {
     if (this.admits(topic, count)) return true;
     if (this.#isUsable(rows)) rows.reviews.reviewOldest();
     return this.admits(topic, count);
