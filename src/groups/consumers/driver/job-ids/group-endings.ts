@@ -1,12 +1,13 @@
 /** Follows a job from its record to its latest dead letter, to decide whether one group has ended it. */
 import { isRedriving } from "#groups/consumers/core";
-import type { Group } from "#groups/consumers/core";
+import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
-import type { ActiveGroups } from "../active-groups.ts";
 import { lettersOf } from "../dead-topics.ts";
 import type { LetterIndex, LetterIndexes } from "../jobs/letter-index.ts";
+import type { Dependencies } from "../options.ts";
+import type { RecordCache } from "../record-cache.ts";
 import { standingOf, standingOfLetter } from "./standing.ts";
-import type { Stored } from "./standing.ts";
+import type { Results, Stored } from "./standing.ts";
 
 /**
  * The first three are unfinished. `dead` means that the job can be redriven, and `unsure` that it is either `dead` or
@@ -14,8 +15,19 @@ import type { Stored } from "./standing.ts";
  */
 export type GroupEnding = "queued" | "leased" | "redriven" | "dead" | "ended" | "unsure";
 
+/** The part of `ActiveGroups` that is needed here. */
+interface Groups {
+  readonly core: Dispatcher;
+  readonly deps: Dependencies;
+  readonly cache: RecordCache;
+  readonly waitingResults: Results;
+  readonly dying: ReadonlySet<Group>;
+  peek(group: Group): { readonly workers: ReadonlyMap<string, number> } | undefined;
+  pollCountOf(group: Group): number;
+}
+
 interface Host {
-  readonly groups: ActiveGroups;
+  readonly groups: Groups;
   whenCommitted<T>(read: () => T): Promise<T>;
 }
 

@@ -172,9 +172,8 @@ for (const source of ["record", "dead letter"]) {
         await retry(rig, { jobId: "a" });
         assert.equal(await holderOf(rig, "a"), 0);
       }
-      await addJob(rig, "waiting", KEYED);
-      if (source !== "record") await finishOne(rig);
       const lease = await rig.leaseOne({ waitMs: 30_000 });
+      await addJob(rig, "waiting", KEYED);
       await rig.replica.retention.removeBefore(ORDERS, 2);
       if (source === "record") await rig.failOver();
       else await rig.replica.retention.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 1);

@@ -1,10 +1,9 @@
-import { batchEndOffset, isEmptiedBatch, RecordCursor } from "#base";
+import { batchEndOffset, isEmptiedBatch, ProglogError, RecordCursor } from "#base";
 import type { RecordInput } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
 import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as driverLimits from "../limits.ts";
-import { keepsChanging } from "../jobs/job-lookup.ts";
 import { IdMeanings } from "./id-meanings.ts";
 import type { Meaning, MeaningsOptions } from "./id-meanings.ts";
 import type { JobEndings } from "./job-endings.ts";
@@ -126,7 +125,9 @@ export class JobRows implements AttachmentIndex {
   async readMeaningOf(key: Buffer): Promise<Meaning | undefined> {
     let meaning = this.meaningOf(key);
     for (let waits = 0; meaning instanceof Promise; waits++) {
-      if (waits === driverLimits.jobLookupPassesMax) throw keepsChanging();
+      if (waits === driverLimits.jobLookupPassesMax) {
+        throw new ProglogError("UNAVAILABLE", "dead letters keep being redriven: try again");
+      }
       await meaning;
       meaning = this.meaningOf(key, this.letters.isPaused);
     }

@@ -5,7 +5,6 @@
 import { includes, isCancelledIn, laneKeyOf, NO_KEY, settledOf } from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
-import type { WaitingResults } from "../waiting-results.ts";
 
 /**
  * A record is `leased` also while its result waits, and even if it has been deleted meanwhile. It is `lost` if it was
@@ -19,7 +18,10 @@ export interface Stored {
   readonly offset: number;
 }
 
-type Results = Pick<WaitingResults, "handledTo">;
+/** The part of `WaitingResults` that is needed here. */
+export interface Results {
+  handledTo(lane: Lane): number;
+}
 
 export function standingOf(
   source: Source,
