@@ -43,9 +43,11 @@ test("the routes for operators keep their answers to good and bad requests", asy
 });
 
 function lostOf(before: Names, now: Names): string[] {
-  // A required query parameter may become optional, because every earlier request stays valid.
-  const isKept = (name: string, fact: string): boolean =>
-    [fact, fact.replace(/^(\?\w+)!/, "$1")].some((each) => now[name]?.includes(each) === true);
+  // A required query parameter or field of a request may become optional, because every earlier request stays valid.
+  const isKept = (name: string, fact: string): boolean => {
+    const optional = fact.replace(name.endsWith("Request") ? /^(\.\w+)!/ : /^(\?\w+)!/, "$1");
+    return [fact, optional].some((each) => now[name]?.includes(each) === true);
+  };
   return Object.entries(before).flatMap(([name, facts]) =>
     facts.filter((fact) => !isKept(name, fact)).map((fact) => `${name}: ${fact}`),
   );

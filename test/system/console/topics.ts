@@ -33,6 +33,21 @@ export function topicTests(): void {
     assert.equal(await page.locator("tbody tr").count(), 2);
   });
 
+  test("a delayed job is listed, found and released under its jobId", async () => {
+    await using server = await startTestServer({ topics: ["jobs"] });
+    const jobs = server.client().topic("jobs");
+    await jobs.produce({ value: "reminder" }, { jobId: "cart-7", delayMs: 3_600_000 });
+    await using visitor = await visit(`${server.httpUrl}/console/topic/delayed?topic=jobs`);
+    const { page } = visitor;
+    await page.getByRole("link", { name: "cart-7", exact: true }).waitFor();
+    await page.getByRole("searchbox").fill("cart-7");
+    await page.getByRole("button", { name: "Release now" }).click();
+    await expectMessage(page, "cart-7 was released.", () =>
+      page.getByRole("dialog").getByRole("button", { name: "Release" }).click(),
+    );
+    assert.equal((await jobs.read(0)).text(), "reminder");
+  });
+
   test("a person finds a schedule behind 10,000 pending records, opens, releases and cancels it", async () => {
     await using server = await startTestServer({ topics: ["jobs"] });
     const jobs = server.client().topic("jobs");
