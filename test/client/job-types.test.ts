@@ -60,7 +60,7 @@ async function uses(
   await whole.reschedule({ jobId }, { delayMs: 0 });
   await web.cancel(delayed);
   // @ts-expect-error The record needs the option.
-  void (await topic.jobState("g", delayed)).record;
+  (await topic.jobState("g", delayed)).record satisfies unknown;
   const found = await whole.jobState("g", { offset: 0 }, { record: jobId === undefined });
   found.record?.text() satisfies string | undefined;
   const dead = await web.jobState("g", { jobId }, { record: true });
