@@ -832,7 +832,7 @@ export interface GroupLane {
 
 /** Why records of a group are not delivered. */
 export interface GroupWait {
-  /** `paused`, `keys-full`, `no-room`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add reasons. */
+  /** `paused`, `keys-full`, `no-room`, `slow-handler`, `open-transaction`, `unreadable`, `unknown-job-id` or `redrive-behind`. Later versions may add reasons. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;
@@ -1609,7 +1609,7 @@ export interface HeldRange {
 
 /** Why records of the group are not delivered. Servers up to version 0.3.0 never send it. */
 export interface WorkWait {
-  /** "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions may add reasons. */
+  /** "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable", "unknown-job-id" or "records-deleted". Later versions may add reasons. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;

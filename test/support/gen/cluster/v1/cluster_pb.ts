@@ -3230,8 +3230,8 @@ export const GroupCountersSchema: GenMessage<GroupCounters> = /*@__PURE__*/
  */
 export type GroupWait = Message<"cluster.v1.GroupWait"> & {
   /**
-   * `paused`, `keys-full`, `no-room`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add
-   * reasons.
+   * `paused`, `keys-full`, `no-room`, `slow-handler`, `open-transaction`, `unreadable`, `unknown-job-id` or
+   * `redrive-behind`. Later versions may add reasons.
    *
    * @generated from field: string reason = 1;
    */

@@ -1780,8 +1780,8 @@ export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
  */
 export type WorkWait = Message<"log.v1.WorkWait"> & {
   /**
-   * "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later
-   * versions may add reasons.
+   * "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable", "unknown-job-id" or
+   * "records-deleted". Later versions may add reasons.
    *
    * @generated from field: string reason = 1;
    */
