@@ -149,7 +149,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "revocation-forgotten-at-election": { rule: "C9", by: "sim", subject: "modern-groups", minutes: 1, seed: 6, replicas: 3 },
   "lease-answered-before-log": { rule: "W3", by: "sim", subject: "consumers", minutes: 0.5, seed: 3, replicas: 3 },
   "no-scan-after-failover": { rule: "W5", by: "sim", subject: "consumers", minutes: 0.5, seed: 5, replicas: 3 },
-  "lane-closed-while-behind": { rule: "W8", by: "sim", subject: "consumers", minutes: 0.5, seed: 36, replicas: 3 },
+  "lane-closed-while-behind": { rule: "W1", by: "sim", subject: "consumers", minutes: 0.5, seed: 1, replicas: 3 },
   "leases-forgotten-at-failover": { rule: "W2", by: "sim", subject: "consumers", minutes: 0.5, seed: 2, replicas: 5 },
   "leases-shortened-at-failover": { rule: "W2", by: "sim", subject: "consumers", minutes: 0.5, seed: 3, replicas: 3 },
   "no-first-state-record": { rule: "W2", by: "scenario", name: "late-expiry" },
