@@ -82,7 +82,9 @@ export class Claim implements JobName {
     }
     const topic = this.#topic;
     const rows = this.#rows;
-    const isPaused = rows.letters.isPaused;
+    const { isPaused } = rows.letters;
+    // Most ids are new, and need no second lookup.
+    if (this.#newest === undefined && rows.letters.pending() === undefined) return undefined;
     const meaning = rows.meaningOf(this.key);
     if (meaning instanceof Promise) {
       // An output must not wait for redriven ids that do not fit, because their jobs may be waiting for it.
