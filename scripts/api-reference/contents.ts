@@ -28,6 +28,9 @@ export const IMPORTS: readonly Import[] = [
     main: [
       "connect",
       "Client",
+      "Queue",
+      "ActiveJob",
+      "QueueWorker",
       "Topic",
       "WholeTopic",
       "ProducerRecord",

@@ -270,7 +270,10 @@ export class HttpLog extends TopicJobs {
    * await mail.add({ to: "ada" });
    * ```
    */
-  queue<Data = unknown>(name: string, options: QueueSettings = {}): Promise<Queue<Data>> {
+  queue<Input = unknown, Output = Input>(
+    name: string,
+    options: QueueSettings = {},
+  ): Promise<Queue<Input, Output>> {
     return openQueue(queuePorts(this.#endpoint), name, options);
   }
 

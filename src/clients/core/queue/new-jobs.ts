@@ -45,7 +45,8 @@ export function fieldsOf(queue: QueueContext, options: AddOptions): JobFields {
     partition: priority === undefined ? undefined : partitionOf(queue, priority),
     key,
     headers: hasRetries ? retryHeaders(attempts, backoff) : undefined,
-    delayMs,
+    // A job that is due now needs no pending record, and so keeps its place among the others.
+    delayMs: typeof delayMs === "number" && delayMs <= 0 && at === undefined ? undefined : delayMs,
     at,
   };
 }

@@ -7,7 +7,7 @@ import type {
   RunOptions,
 } from "../worker/consumer-types.ts";
 
-/** The options of `client.queue()`. They apply only if the call creates the queue. */
+/** The options of `client.queue()`. `retention` and `backlogBytesMax` apply only to a new topic. */
 export interface QueueSettings extends SignalOptions {
   /**
    * The consumer group that the queue's workers share.
@@ -25,7 +25,7 @@ export interface QueueSettings extends SignalOptions {
    */
   readonly backlogBytesMax?: RetentionLimit | undefined;
   /**
-   * If false, a missing queue is an error, and is not created.
+   * If false, this call creates nothing, and a missing topic is an error.
    * @defaultValue `true`
    */
   readonly create?: boolean | undefined;
@@ -152,9 +152,9 @@ export interface QueueSchedule<Data> {
 }
 
 /** A queue, as `client.queue()` returns it. A handler's `add` infers the type of its data from this one's. */
-export interface TargetQueue<Input> {
+export interface TargetQueue {
   readonly group: string;
-  readonly add: (data: Input) => Promise<AddedJob>;
+  readonly add: (data: never) => Promise<AddedJob>;
 }
 
 /** The job that a handler gets. `postpone`, `reject` and `add` take effect when the handler returns. */
@@ -182,9 +182,9 @@ export interface ActiveJob<Data> {
    *
    * @throws `INVALID_ARGUMENT` for invalid data or options.
    */
-  readonly add: <Input>(
-    queue: TargetQueue<Input>,
-    data: NoInfer<Input>,
+  readonly add: <Target extends TargetQueue>(
+    queue: Target,
+    data: Parameters<Target["add"]>[0],
     options?: AddOptions,
   ) => { readonly id: string };
 }
@@ -212,6 +212,12 @@ export interface WorkOptions<Data>
    * @defaultValue 1 s to 5 min
    */
   readonly backoff?: Backoff | ((job: ActiveJob<Data>, error: Error) => number) | undefined;
+  /**
+   * Receives non-fatal errors, such as those of handlers. The second argument is the record of a job, with its `jobId`
+   * and `attempt`.
+   * @defaultValue logs a warning
+   */
+  readonly onError?: ConsumerOptions["onError"];
   /**
    * Called once a job's death has committed, in the worker that ran its last attempt. `close()` waits for it.
    *

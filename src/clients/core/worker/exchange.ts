@@ -11,7 +11,7 @@ import type { WorkerSettings } from "./options.ts";
 import { nextTurn, type WorkerPorts } from "./ports.ts";
 import type { Problems } from "./problems.ts";
 import { RepeatedCall } from "./repeated-call.ts";
-import type { RetryLimits } from "./retry-rules.ts";
+import type { RetryLimits, RetryRules } from "./retry-rules.ts";
 
 export interface WorkerIdentity {
   readonly topic: string;
@@ -26,6 +26,8 @@ export interface WorkerIdentity {
    * batch occupies one handler slot.
    */
   readonly size?: number | undefined;
+  /** Set for the worker of a queue. */
+  readonly rules?: RetryRules | undefined;
 }
 
 /** A completed `Work` call: the results that it sent, and the response. */
@@ -299,11 +301,14 @@ export class WorkExchange {
   #sendPoll(): void {
     if (this.#wantedSlots() === 0) return;
     const { clock } = this.#ports;
-    const poll = this.#call(NO_RESULTS, this.#pollWaitMs(), ({ leases }) => {
+    // Until its first response, a worker waits for a missing topic. A queue's topic existed, so its worker gets that
+    // response at once, and then notices a deletion.
+    const isGreeting = this.#identity.rules !== undefined && !this.#hasResponse;
+    const poll = this.#call(NO_RESULTS, isGreeting ? 0 : this.#pollWaitMs(), ({ leases }) => {
       this.#poll = undefined;
       // Enforce a minimum interval between empty polls, to avoid a busy loop if the server responds immediately.
       const pauseMs = poll.sentMs + limits.workPollIntervalMsMin - clock.monotonic();
-      if (leases.length > 0 || pauseMs <= 0 || this.#state !== "leasing") return;
+      if (isGreeting || leases.length > 0 || pauseMs <= 0 || this.#state !== "leasing") return;
       this.#cancelPause = clock.after(pauseMs, () => {
         this.#cancelPause = undefined;
         this.schedule();

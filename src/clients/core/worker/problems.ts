@@ -134,7 +134,8 @@ export class Problems {
 }
 
 /** Names a record in a message. */
-export function describeRecord({ offset, partition, topic }: Delivery): string {
+export function describeRecord({ offset, partition, topic, jobId }: Delivery): string {
   // After a redrive, `topic` is the dead-letter topic.
-  return `offset ${offset} of partition ${partition} of "${topic}"`;
+  const job = jobId === undefined ? "" : `the job ${JSON.stringify(jobId)} at `;
+  return `${job}offset ${offset} of partition ${partition} of "${topic}"`;
 }

@@ -22,7 +22,7 @@ import { JobProgress } from "./job-progress.ts";
 import { ATTEMPTS_MAX } from "./options.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
-import { Retries, type RetryRules } from "./retry-rules.ts";
+import { Retries } from "./retry-rules.ts";
 
 type RecordHandler = (record: Delivery) => unknown;
 type BatchHandler = (records: Delivery[]) => unknown;
@@ -37,7 +37,6 @@ export type WorkerOptions = WorkerIdentity &
     readonly timeoutMs: number | undefined;
     /** The maximum number of records per lease. */
     readonly runRecordsMax: number;
-    readonly rules?: RetryRules | undefined;
   };
 
 /**
