@@ -1,6 +1,7 @@
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import type { ConsumerOrder, ConsumerStart, Position, WholeTopic } from "#clients/node";
 import { type ClientOptions, connectTo, type PartitionsChoice } from "./client-options.ts";
+import { warnOfSimilarGroup } from "./job-group.ts";
 import { notice } from "./output/notice.ts";
 import { printerOf, type RecordFormat } from "./output/record-printer.ts";
 import type { Context } from "./run.ts";
@@ -31,9 +32,12 @@ export async function consumeGroup(
   context.endWithReader();
   await using client = connectTo(context, options);
   const log = client.topic(topic, { partition: ALL_PARTITIONS });
+  const from = await startOf(log, options, signal);
+  // The consumer reports its own errors, and survives those that are temporary.
+  await warnOfSimilarGroup(context, client, topic, group).catch(() => undefined);
   let failure: ProglogError | undefined;
   const consumer = log.consumer(group, {
-    from: await startOf(log, options, signal),
+    from,
     order,
     ratePerSecond: options.ratePerSecond,
     groupConcurrency: options.groupConcurrency,

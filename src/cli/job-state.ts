@@ -1,14 +1,27 @@
 /** What `proglog job` and `proglog group job` share. */
 import { type Command, Option } from "commander";
-import { ALL_PARTITIONS, printable, UINT32_MAX } from "#base";
-import type { JobReference, JobStatus } from "#clients/node";
+import { ALL_PARTITIONS, hasCode, printable, UINT32_MAX } from "#base";
+import { referenceOfId } from "#clients/core";
+import type { JobReference, JobStatus, WholeTopic } from "#clients/node";
 import { type ClientOptions, connectTo, topicOption, wholeNumber } from "./client-options.ts";
+import { EXIT } from "./exit-codes.ts";
+import { missingGroup, onlyGroup } from "./job-group.ts";
 import { type OperatorContext, subcommandsOf } from "./operator.ts";
+import { notice } from "./output/notice.ts";
 import type { Run } from "./run.ts";
 
 export interface JobOptions extends ClientOptions, JobReference {
   readonly topic: string;
+  readonly jobId?: string;
   readonly wait?: boolean;
+  readonly exitStatus?: boolean;
+  readonly all?: boolean;
+}
+
+/** The jobs of one group in one topic. */
+export interface Jobs {
+  readonly topic: WholeTopic;
+  readonly group: string;
 }
 
 export const WAIT_HELP =
@@ -16,7 +29,7 @@ export const WAIT_HELP =
 
 export function addJobCommand(command: Command, run: Run, name = "job"): void {
   const add = subcommandsOf<JobOptions>(command, run);
-  withJob(add(name, "show the state of a job in a proglog consumer group", showJob))
+  withJob(add(name, "show the state of a job in a proglog consumer group", reading(showJob)))
     .option("--wait", WAIT_HELP)
     .addHelpText(
       "after",
@@ -26,15 +39,18 @@ export function addJobCommand(command: Command, run: Run, name = "job"): void {
 
 export function withGroup(command: Command): Command {
   return command
-    .argument("<group>", "name of the group")
-    .addOption(topicOption("topic of the group").makeOptionMandatory());
+    .argument("[group]", "name of the group (optional if the topic has only one)")
+    .addOption(topicOption("name of the topic or queue").makeOptionMandatory());
 }
 
 /** Adds the arguments that name one job. */
 export function withJob(command: Command): Command {
   return withGroup(command)
     .addOption(
-      new Option("--job-id <text>", "the newest job with this id").conflicts(["offset", "receipt"]),
+      new Option(
+        "--job-id <text>",
+        "the newest job with this id, which can be any id from a queue",
+      ).conflicts(["offset", "receipt"]),
     )
     .option(
       "-p, --partition <number>",
@@ -47,25 +63,80 @@ export function withJob(command: Command): Command {
       "receipt that the append returned; detects a reused offset, and alone names a delayed job",
     )
     .hook("preAction", () => {
-      const { jobId, offset, receipt } = command.opts<JobOptions>();
-      if ((jobId ?? offset ?? receipt) === undefined) {
+      const { jobId, offset, receipt, all } = command.opts<JobOptions>();
+      if ((jobId ?? offset ?? receipt ?? all) === undefined) {
         command.error("error: name the job with --job-id, --offset or --receipt");
       }
     });
 }
 
+/** The job that the options name. A queue derives the id of a job without a `jobId` from its position. */
+export function jobOf(options: JobOptions): JobReference {
+  const { jobId } = options;
+  const derived = jobId === undefined ? undefined : referenceOfId(jobId, UINT32_MAX);
+  return derived === undefined || derived.jobId !== undefined ? options : derived;
+}
+
+type JobWork<Options, Result> = (
+  context: OperatorContext,
+  options: Options,
+  jobs: Jobs,
+) => Promise<Result>;
+
+type JobCommand<Options, Result> = (
+  context: OperatorContext,
+  options: Options,
+  group?: string,
+) => Promise<Result>;
+
+/** A missing group is only a warning, because a script may ask about a job before the first worker has started. */
+export function reading<Options extends JobOptions, Result>(
+  work: JobWork<Options, Result>,
+): JobCommand<Options, Result> {
+  return inGroup(work, { warnsFirst: true });
+}
+
+/** The server decides whether a missing group is an error, because cancelling a delayed job needs none. */
+export function changing<Options extends JobOptions, Result>(
+  work: JobWork<Options, Result>,
+): JobCommand<Options, Result> {
+  return inGroup(work, { warnsFirst: false });
+}
+
+function inGroup<Options extends JobOptions, Result>(
+  work: JobWork<Options, Result>,
+  { warnsFirst }: { readonly warnsFirst: boolean },
+): JobCommand<Options, Result> {
+  return async (context, options, given) => {
+    await using client = connectTo(context, options);
+    const topic = client.topic(options.topic, { partition: ALL_PARTITIONS });
+    if (given === undefined) {
+      return await work(context, options, {
+        topic,
+        group: await onlyGroup(context, client, options.topic),
+      });
+    }
+    const missing = await missingGroup(context, client, options.topic, given);
+    if (missing !== undefined && warnsFirst) notice(context, missing.message);
+    const result = await work(context, options, { topic, group: given }).catch((error: unknown) => {
+      throw missing !== undefined && hasCode(error, "UNKNOWN_GROUP") ? missing : error;
+    });
+    if (missing !== undefined && !warnsFirst) notice(context, missing.message);
+    return result;
+  };
+}
+
 export async function showJob(
   context: OperatorContext,
   options: JobOptions,
-  group: string,
-): Promise<void> {
-  await using client = connectTo(context, options);
-  const topic = client.topic(options.topic, { partition: ALL_PARTITIONS });
+  { topic, group }: Jobs,
+): Promise<number> {
   const { signal } = context;
+  const job = jobOf(options);
   const status =
     options.wait === true
-      ? await topic.waitForJob(group, options, { signal, timeoutMs: 1_000 * options.timeout })
-      : await topic.jobState(group, options, { signal });
+      ? await topic.waitForJob(group, job, { signal, timeoutMs: 1_000 * options.timeout })
+      : await topic.jobState(group, job, { signal });
   const {
     state,
     jobId,
@@ -88,6 +159,7 @@ export async function showJob(
   if (error !== undefined) lines.push(`last error: ${error}`);
   if (letterOffset !== undefined) lines.push(`letter offset: ${letterOffset}`);
   context.print(statusToJson(status), lines.map(printable).join("\n"));
+  return options.exitStatus === true && state !== "finished" ? EXIT.failed : EXIT.done;
 }
 
 export function statusToJson({ nextAttemptAt, ...status }: JobStatus): object {

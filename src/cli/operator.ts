@@ -8,7 +8,7 @@ import type { TopicSettings } from "#clients/node";
 import { addClientOptions, addressOf, connectOptionsOf } from "./client-options.ts";
 import type { ClientOptions } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
-import type { Context, Run } from "./run.ts";
+import type { Context, Run, Work } from "./run.ts";
 
 const DURATION = "a number followed by ms, s, m, h, d or w, like 90m";
 
@@ -26,11 +26,14 @@ export interface OperatorContext extends Context {
   readonly ask: Ask;
 }
 
-/** Adds a subcommand that contacts a server. `work` receives the subcommand's positional arguments as `words`. */
+/**
+ * Adds a subcommand that contacts a server. `work` receives the subcommand's positional arguments as `words`, and may
+ * resolve with an exit code.
+ */
 export type AddCommand<Options> = (
   usage: string,
   description: string,
-  work: (context: OperatorContext, options: Options, ...words: string[]) => Promise<void>,
+  work: (context: OperatorContext, options: Options, ...words: string[]) => ReturnType<Work>,
 ) => Command;
 
 export function subcommandsOf<Options extends ClientOptions>(
@@ -46,7 +49,8 @@ export function subcommandsOf<Options extends ClientOptions>(
         await using cluster = clientOf(context, options);
         const ask = (...[name, request, call]: Parameters<Ask>): ReturnType<Ask> =>
           cluster.ask(name, request, { signal: context.signal, ...call });
-        await work({ ...context, ask }, options, ...command.args);
+        const exitCode = await work({ ...context, ask }, options, ...command.args);
+        return typeof exitCode === "number" ? exitCode : undefined;
       }),
     );
   };

@@ -59,7 +59,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
       load: () => import("./commands/group.ts"),
     },
     job: {
-      description: "show, list, cancel and retry the jobs of a consumer group",
+      description: "add, show, list, count, cancel and retry the jobs of a queue",
       load: () => import("./commands/job.ts"),
     },
     schema: {

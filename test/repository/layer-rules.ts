@@ -97,7 +97,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "agent",
     "clients/node",
   ],
-  console: ["base", "clients/browser"],
+  console: ["base", "clients/core", "clients/browser"],
   cli: [
     "base",
     "memory",
@@ -105,6 +105,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "api/codecs",
     "server/auth",
     "agent",
+    "clients/core",
     "clients/node",
     "storage/log",
     "clients/embedded",

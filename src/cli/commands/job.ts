@@ -1,10 +1,15 @@
 import { type Command, Option } from "commander";
-import { ALL_PARTITIONS, textPrefix } from "#base";
+import { type CancellableState, ProglogError, textPrefix } from "#base";
 import type { Job, ListableState } from "#clients/node";
-import { connectTo, wholeNumber } from "../client-options.ts";
+import { wholeNumber } from "../client-options.ts";
+import { defineAdd } from "../job-add.ts";
 import {
   addJobCommand,
+  changing,
+  jobOf,
   type JobOptions,
+  type Jobs,
+  reading,
   showJob,
   statusToJson,
   WAIT_HELP,
@@ -13,6 +18,7 @@ import {
 } from "../job-state.ts";
 import { type OperatorContext, subcommandsOf } from "../operator.ts";
 import { table } from "../output/table.ts";
+import { counted } from "../output/words.ts";
 import { contentToJson } from "../pending.ts";
 import type { Run } from "../run.ts";
 
@@ -30,46 +36,94 @@ const HEADINGS = [
 const TABLE_ROWS_MAX = 1_000;
 const CELL_BYTES_MAX = 60;
 
+/** Waiting jobs come first, because cancelling a postponed or retrying job lets the next one with its key start. */
+const STOPPABLE: readonly CancellableState[] = ["waiting", "retrying", "delayed"];
+
 interface ListOptions extends JobOptions {
-  readonly state: ListableState;
+  readonly state: ListableState | "queued" | "delayed";
   readonly search?: string;
   readonly limit?: number;
 }
 
+interface CancelOptions extends JobOptions {
+  readonly state?: CancellableState;
+}
+
 export function define(command: Command, run: Run): void {
   const add = subcommandsOf<JobOptions>(command, run);
+  defineAdd(command, run);
   addJobCommand(command, run, "state");
-  withJob(
-    add("wait", WAIT_HELP, (context, options, group) =>
-      showJob(context, { ...options, wait: true }, group),
-    ),
+  const wait = reading((context, options, jobs) =>
+    showJob(context, { ...options, wait: true }, jobs),
+  );
+  withJob(add("wait", WAIT_HELP, wait)).option(
+    "--exit-status",
+    "exit with code 1 unless the job is finished",
   );
   withGroup(
     subcommandsOf<ListOptions>(command, run)(
       "list",
       "list a group's jobs in one state; with --json, one line for each",
-      list,
+      reading(list),
     ),
   )
     .addOption(
-      new Option("--state <state>", "state of the jobs; waiting includes delayed ones")
-        .choices(["waiting", "active", "retrying", "dead", "finished"])
+      new Option("--state <state>", "state of the jobs; waiting lists both queued and delayed ones")
+        .choices(["waiting", "queued", "delayed", "active", "retrying", "dead", "finished"])
         .default("waiting"),
     )
     .option("--search <text>", "only jobs whose id, key or value contains this text, ignoring case")
     .option("--limit <count>", "maximum number of jobs (default: all)", wholeNumber(1));
-  withJob(add("cancel", "stop a delayed, waiting or retrying job", cancel));
-  withJob(add("retry", "redrive a dead job, or run a retrying one now", retry));
+  withGroup(add("counts", "count a group's jobs by state", reading(counts))).addHelpText(
+    "after",
+    "\nDelayed and postponed jobs count as delayed, not as waiting. Finished jobs are not counted.",
+  );
+  withJob(
+    subcommandsOf<CancelOptions>(command, run)(
+      "cancel",
+      "stop a delayed, waiting or retrying job, or all of them",
+      changing((context, options, jobs) =>
+        (options.all === true ? cancelAll : cancel)(context, options, jobs),
+      ),
+    ),
+  )
+    .addOption(
+      new Option("--all", "stop all waiting, retrying and delayed jobs").conflicts([
+        "jobId",
+        "partition",
+        "offset",
+        "receipt",
+      ]),
+    )
+    .addOption(
+      new Option("--state <state>", "with --all: only this state; dead jobs are discarded").choices(
+        [...STOPPABLE, "dead"],
+      ),
+    )
+    .hook("preAction", (self) => {
+      const { state, all } = self.opts<CancelOptions>();
+      if (state !== undefined && all === undefined) self.error("error: --state requires --all");
+    })
+    .addHelpText(
+      "after",
+      "\nThis cannot be undone. Running jobs and schedules are left alone.\nDelayed jobs are cancelled for all groups, which needs the produce permission.",
+    );
+  withJob(add("retry", "redrive a dead job, or run a retrying one now", changing(retry)));
 }
 
-async function list(context: OperatorContext, options: ListOptions, group: string): Promise<void> {
+async function list(
+  context: OperatorContext,
+  { state, search, limit }: ListOptions,
+  { topic, group }: Jobs,
+): Promise<void> {
   const { signal, json, out } = context;
-  const { state, search, limit } = options;
-  await using client = connectTo(context, options);
-  const topic = client.topic(options.topic, { partition: ALL_PARTITIONS });
+  const query =
+    state === "queued" || state === "delayed"
+      ? ({ state: "waiting", only: state } as const)
+      : { state };
   const rows: string[][] = [];
   let count = 0;
-  for await (const job of topic.jobs(group, { state, search, signal })) {
+  for await (const job of topic.jobs(group, { ...query, search, signal })) {
     const { record, ...status } = job;
     if (json) {
       out.json({
@@ -106,11 +160,44 @@ function cellOf(text: string): string {
   return prefix === text ? text || "-" : `${prefix}...`;
 }
 
+async function counts(
+  { print, signal }: OperatorContext,
+  _options: JobOptions,
+  { topic, group }: Jobs,
+): Promise<void> {
+  const byState = await topic.jobCounts(group, { signal });
+  const rows = Object.entries(byState).map(([state, count]) => [state, String(count)]);
+  print(byState, table([["state", "jobs"], ...rows]));
+}
+
+async function cancelAll(
+  { print, signal }: OperatorContext,
+  options: CancelOptions,
+  { topic, group }: Jobs,
+): Promise<void> {
+  const stopped: Partial<Record<CancellableState, number>> = {};
+  const lines: string[] = [];
+  for (const state of options.state === undefined ? STOPPABLE : [options.state]) {
+    const count = await topic.cancelJobs(group, { state, signal }).catch((caught: unknown) => {
+      if (lines.length === 0) throw caught;
+      const cause = ProglogError.from(caught);
+      const message = `${lines.join(" and ")}, but failed to cancel the ${state} ones: ${cause.message}`;
+      throw new ProglogError(cause.code, message, { cause, details: cause.details });
+    });
+    stopped[state] = count;
+    lines.push(`${state === "dead" ? "discarded" : "cancelled"} ${counted(count, `${state} job`)}`);
+  }
+  const cancelled = Object.values(stopped).reduce((sum, count) => sum + count, 0);
+  print({ cancelled, ...stopped }, ...lines);
+}
+
 /** Like `retry`, it succeeds even if it changes nothing, so that scripts can repeat it. */
-async function cancel(context: OperatorContext, options: JobOptions, group: string): Promise<void> {
-  await using client = connectTo(context, options);
-  const topic = client.topic(options.topic, { partition: ALL_PARTITIONS });
-  const cancelled = await topic.cancelJob(group, options, { signal: context.signal });
+async function cancel(
+  context: OperatorContext,
+  options: JobOptions,
+  { topic, group }: Jobs,
+): Promise<void> {
+  const cancelled = await topic.cancelJob(group, jobOf(options), { signal: context.signal });
   context.print(
     { cancelled },
     cancelled
@@ -119,10 +206,12 @@ async function cancel(context: OperatorContext, options: JobOptions, group: stri
   );
 }
 
-async function retry(context: OperatorContext, options: JobOptions, group: string): Promise<void> {
-  await using client = connectTo(context, options);
-  const topic = client.topic(options.topic, { partition: ALL_PARTITIONS });
-  const retried = await topic.retryJob(group, options, { signal: context.signal });
+async function retry(
+  context: OperatorContext,
+  options: JobOptions,
+  { topic, group }: Jobs,
+): Promise<void> {
+  const retried = await topic.retryJob(group, jobOf(options), { signal: context.signal });
   context.print(
     { retried },
     retried ? "the job will run again" : "nothing was retried: the job is not dead or retrying",

@@ -106,6 +106,8 @@ export type ListableState = ListedState | "finished";
 export interface JobsOptions<State extends ListableState = ListedState> extends SignalOptions {
   /** `waiting` includes delayed and postponed jobs. `finished` lists the latest append first. */
   readonly state: State;
+  /** With the state `waiting`: lists only the delayed and postponed jobs, or only the others. */
+  readonly only?: "delayed" | "queued" | undefined;
   /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
   readonly search?: string | undefined;
 }

@@ -41,11 +41,6 @@ const LISTED_STATES: readonly ListableState[] = [
   "finished",
 ];
 
-export interface JobQuery extends JobsOptions<ListableState> {
-  /** With the state `waiting`: lists only the delayed and postponed jobs, or only the others. */
-  readonly only?: "delayed" | "queued" | undefined;
-}
-
 /** Reads the record at an offset, or the next one. It must wait for a server that lags. */
 export type ReadJob = (
   from: TopicPartition,
@@ -151,7 +146,7 @@ export class JobCalls {
   async *list(
     log: string,
     group: string,
-    options: JobQuery,
+    options: JobsOptions<ListableState>,
     signal: AbortSignal,
   ): AsyncGenerator<JobDetails & { readonly record: JobRecord }, void, undefined> {
     checkConsumerName(group);

@@ -231,7 +231,7 @@ export class TopicJobs<Pending = PendingRecord, Stored = JobRecord> {
     options: JobsOptions<ListableState>,
     signal: AbortSignal,
   ): AsyncGenerator<JobInfo, void, undefined> {
-    checkOptions("jobs()", options, { state: true, search: true, signal: true });
+    checkOptions("jobs()", options, { state: true, only: true, search: true, signal: true });
     for await (const job of this.#jobs.list(this.#of.topic, group, options, signal)) {
       yield await this.#shown(job);
     }

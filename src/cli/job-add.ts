@@ -1,0 +1,112 @@
+/** `proglog job add` */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import {
+  ALL_PARTITIONS,
+  hasCode,
+  hasPriorities,
+  lacksPrioritiesWarning,
+  printable,
+  PRIORITIES,
+  type Priority,
+  ProglogError,
+  type TopicInfo,
+} from "#base";
+import { newId } from "#clients/core";
+import type { Client } from "#clients/node";
+import {
+  asArgument,
+  type ClientOptions,
+  connectTo,
+  moment,
+  topicOption,
+} from "./client-options.ts";
+import { delay, type OperatorContext, subcommandsOf } from "./operator.ts";
+import { notice } from "./output/notice.ts";
+import type { Run } from "./run.ts";
+import { currentTopic } from "./topic-shape.ts";
+
+interface AddOptions extends ClientOptions {
+  readonly topic: string;
+  readonly data: string;
+  readonly jobId?: string;
+  readonly priority?: Priority;
+  readonly key?: string;
+  readonly delay?: number;
+  readonly at?: number;
+  readonly create?: boolean;
+}
+
+export function defineAdd(command: Command, run: Run): void {
+  subcommandsOf<AddOptions>(command, run)("add", "add a job to a queue, and print its id", add)
+    .addOption(topicOption("name of the queue").makeOptionMandatory())
+    .requiredOption("--data <json>", `data of the job, like '{"to":"ada"}'`, checkedJson)
+    .option(
+      "--job-id <text>",
+      "add nothing while a job with this id is unfinished (default: a random UUID)",
+      (text) => asArgument(() => newId(text)),
+    )
+    .addOption(
+      new Option("--priority <priority>", "priority of the job (default: normal)").choices(
+        PRIORITIES,
+      ),
+    )
+    .option("--key <text>", "jobs with the same key run one at a time")
+    .addOption(
+      new Option("--delay <duration>", "run the job after this delay, like 90s or 7d")
+        .argParser(delay)
+        .conflicts("at"),
+    )
+    .option("--at <time>", "run the job at this time (UTC unless a zone is specified)", moment)
+    .option("--create", "create the queue if it does not exist, like client.queue()");
+}
+
+/** Returns the text unchanged, because parsing would round large numbers. */
+function checkedJson(text: string): string {
+  try {
+    JSON.parse(text);
+    return text;
+  } catch {
+    throw new InvalidArgumentError(`Expected JSON, like '{"to":"ada"}' or '"some text"'.`);
+  }
+}
+
+/** It does not use `queue.add()`, because opening an existing queue warns unless all of its settings are repeated. */
+async function add(context: OperatorContext, options: AddOptions): Promise<void> {
+  const { topic, data, jobId: id = newId(undefined), key, delay: delayMs, at } = options;
+  const { signal } = context;
+  await using client = connectTo(context, options);
+  const { settings, partitions } = await findQueue(context, client, options);
+  const isPrioritized = hasPriorities({ settings, partitionCount: partitions.length });
+  if (!isPrioritized && (options.priority ?? "normal") !== "normal") {
+    notice(context, lacksPrioritiesWarning(topic));
+  }
+  const priority = isPrioritized ? options.priority : undefined;
+  const { duplicate, heldBy } = await client
+    .topic(topic, { partition: ALL_PARTITIONS })
+    .produce({ key, value: data }, { jobId: id, priority, delayMs, at, signal });
+  context.print({ id, duplicate, heldBy }, printable(id));
+  if (duplicate && !context.json) {
+    const holder = heldBy ? ` in the group ${heldBy}` : "";
+    notice(context, `nothing was added, because a job with this id is unfinished${holder}`);
+  }
+}
+
+async function findQueue(
+  { signal }: OperatorContext,
+  client: Client,
+  { topic, create = false }: AddOptions,
+): Promise<TopicInfo> {
+  try {
+    return await currentTopic(client, topic, signal);
+  } catch (cause) {
+    if (!hasCode(cause, "UNKNOWN_LOG")) throw cause;
+    if (!create) {
+      const { similar } = cause.details;
+      const hint = similar === undefined ? "" : `; did you mean "${similar}"?`;
+      const message = `the queue "${topic}" does not exist (--create creates it)${hint}`;
+      throw new ProglogError(cause.code, message, { cause, details: cause.details });
+    }
+  }
+  await client.queue(topic, { signal });
+  return currentTopic(client, topic, signal);
+}

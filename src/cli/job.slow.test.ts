@@ -1,0 +1,203 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { until } from "../../test/support/cluster.ts";
+import { credentials, writeServerFiles } from "../../test/support/credentials.ts";
+import { makeFolder } from "../../test/support/program.ts";
+import { runCli } from "../../test/support/server.ts";
+import { startTestServer, type TestServer } from "#clients/test-server";
+
+const HOUR_MS = 3_600_000;
+const PATIENT = { backoff: { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS }, onError: () => undefined };
+
+function cliOf({ address }: TestServer, ...flags: string[]) {
+  const run = (line: string, ...rest: string[]) =>
+    runCli([...line.split(" "), ...rest, "--topic", "mail", "--address", address, ...flags]);
+  /** The command must succeed without a warning. */
+  const out = async (line: string, ...rest: string[]): Promise<string> => {
+    const { code, stdout, stderr } = await run(line, ...rest);
+    assert.deepEqual({ code, stderr }, { code: 0, stderr: "" }, line);
+    return stdout.trimEnd();
+  };
+  const fails = async (line: string, code: number, message: RegExp): Promise<void> => {
+    const { code: exitCode, stderr } = await run(line);
+    assert.match(stderr, message, line);
+    assert.equal(exitCode, code, line);
+  };
+  return { run, out, fails };
+}
+
+/** Leaves one finished, dead, retrying and delayed job, whose ids are their states, and two waiting ones. */
+async function fill(server: TestServer) {
+  const mail = await server.client().queue<string>("mail");
+  for (const id of ["finished", "dead", "retrying"]) await mail.add(id, { id });
+  await mail.add("delayed", { id: "delayed", delayMs: HOUR_MS });
+  const worker = mail.work((job) => {
+    if (job.id === "dead") job.reject("no mailbox");
+    if (job.id === "retrying") throw new Error("timed out");
+  }, PATIENT);
+  await Promise.all([mail.wait("finished"), mail.wait("dead")]);
+  await until(async () => (await mail.get("retrying"))?.state === "retrying", "no job fails");
+  await worker.close();
+  await mail.addAll(["w1", "w2"].map((id) => ({ data: id, id })));
+  return mail;
+}
+
+test("job add creates a queue on request, whose worker gets the data, id, priority and key", async () => {
+  await using server = await startTestServer();
+  const { run, out, fails } = cliOf(server);
+  await fails("job add --data 1", 1, /the queue "mail" does not exist \(--create/);
+  await fails("job add --data hello", 2, /Expected JSON/);
+  await fails("job add --data 1 --job-id proglog:0:1", 2, /reserved/);
+  const generated = await out('job add --create --data {"to":"ada"}');
+  assert.match(generated, /^[\da-f-]{36}$/);
+  assert.equal(await out("job add --data [2] --job-id b --priority high --key k"), "b");
+  assert.match((await run("job add --data 0 --job-id b")).stderr, /nothing was added/);
+  assert.equal(await out("job add --data 0 --job-id b --json"), '{"id":"b","duplicate":true}');
+  await out("job add --data 3 --job-id c --priority low --delay 1h");
+
+  const mail = await server.client().queue("mail", { create: false });
+  const handled: unknown[] = [];
+  await using _worker = mail.work(({ id, data, priority, key }) => {
+    handled.push({ id, data, priority, key });
+  });
+  await mail.wait(generated);
+  assert.equal((await mail.get("c"))?.state, "delayed");
+  await server.advance(HOUR_MS);
+  await mail.wait("c");
+  assert.deepEqual(handled, [
+    { id: "b", data: [2], priority: "high", key: "k" },
+    { id: generated, data: { to: "ada" }, priority: "normal", key: undefined },
+    { id: "c", data: 3, priority: "low", key: undefined },
+  ]);
+});
+
+test("job add keeps the text of the data, and warns if the topic has no priorities", async () => {
+  await using server = await startTestServer({ topics: ["mail"] });
+  const { stderr } = await cliOf(server).run("job add --data 12345678901234567891 --priority high");
+  assert.match(stderr, /"priority" is ignored/);
+  assert.equal((await server.client().topic("mail").read(0)).text(), "12345678901234567891");
+});
+
+test("jobs are counted, listed and cancelled by state, without naming the only group", async () => {
+  await using server = await startTestServer();
+  const mail = await fill(server);
+  const { out, fails } = cliOf(server);
+  const counts = { waiting: 2, delayed: 1, active: 0, retrying: 1, dead: 1 };
+  assert.deepEqual(JSON.parse(await out("job counts --json")), counts);
+  assert.match(await out("job counts"), /^state +jobs\nwaiting +2\ndelayed +1\n/);
+  const idsOf = async (state: string) =>
+    (await out(`job list --state ${state}`)).match(/(?<=\n)\S+/g);
+  assert.deepEqual(await idsOf("waiting"), ["w1", "w2", "delayed"]);
+  assert.deepEqual(await idsOf("queued"), ["w1", "w2"]);
+  assert.deepEqual(await idsOf("delayed"), ["delayed"]);
+  assert.deepEqual(await idsOf("finished"), ["finished"]);
+
+  await fails("job cancel --state waiting --job-id w1", 2, /--state requires --all/);
+  await fails("job cancel --all --job-id w1", 2, /cannot be used with/);
+  assert.equal(await out("job cancel --all --state retrying"), "cancelled 1 retrying job");
+  assert.deepEqual(await mail.counts(), { ...counts, retrying: 0 });
+  assert.deepEqual(JSON.parse(await out("job cancel --all --json")), {
+    cancelled: 3,
+    waiting: 2,
+    retrying: 0,
+    delayed: 1,
+  });
+  assert.equal(await out("job cancel --all --state dead"), "discarded 1 dead job");
+  assert.deepEqual(Object.values(await mail.counts()), [0, 0, 0, 0, 0]);
+});
+
+test("job wait --exit-status succeeds only for a finished job", async () => {
+  await using server = await startTestServer();
+  await (await fill(server)).cancel("w1");
+  const { run } = cliOf(server);
+  const states = { finished: "finished", dead: "dead", w1: "cancelled", unused: "unknown" };
+  for (const [id, state] of Object.entries(states)) {
+    const { code: exitCode, stdout } = await run(`job wait --job-id ${id} --exit-status`);
+    assert.deepEqual([stdout.split("\n")[0], exitCode], [state, state === "finished" ? 0 : 1]);
+    assert.equal((await run(`job wait --job-id ${id}`)).code, 0);
+  }
+});
+
+test("the commands take the ids that a queue derives for jobs without one", async () => {
+  await using server = await startTestServer();
+  const mail = await server.client().queue("mail");
+  const topic = server.client().topic("mail", { partition: "all" });
+  await topic.produce({ value: "1" }, { priority: "low" });
+  await topic.produce({ value: "2" }, { delayMs: HOUR_MS });
+  const { out } = cliOf(server);
+  for (const state of ["waiting", "delayed"] as const) {
+    const ids: string[] = [];
+    for await (const { id } of mail.list({ state })) ids.push(id);
+    assert.match(ids.join(), /^proglog:[^,]+$/);
+    assert.match(await out("job state --job-id", ...ids), /^waiting/);
+    assert.equal(await out("job cancel --job-id", ...ids), "the job was cancelled");
+    assert.match(await out("job wait --job-id", ...ids), /^cancelled/);
+  }
+});
+
+test("every command names the likely group for a misspelled one", async () => {
+  await using server = await startTestServer();
+  await fill(server);
+  await server.client().createGroup("audit", { topic: "mail" });
+  const { fails } = cliOf(server);
+  const hint = /^proglog: .*"mail-wrokers".*; did you mean "mail-workers"\?\n$/;
+  for (const [line, code] of Object.entries({
+    "job state ? --job-id w1": 0,
+    "group job ? --job-id w1": 0,
+    "job wait ? --job-id unused": 0,
+    "job list ? --state dead": 0,
+    "job counts ?": 0,
+    "job cancel ? --job-id delayed": 0,
+    "job cancel ? --job-id w1": 1,
+    "job cancel ? --all": 1,
+    "job retry ? --job-id dead": 1,
+    "consume --group ? --limit 0": 0,
+  })) {
+    await fails(line.replace("?", "mail-wrokers"), code, hint);
+  }
+  await fails("job counts printing", 0, /"printing" .*; the topic has audit, mail-workers\n$/);
+  await fails("job cancel --all", 1, /has several groups, so name one: audit, mail-workers/);
+});
+
+test("a topic without groups, or a misspelled one, is reported as such", async () => {
+  await using server = await startTestServer({ topics: ["mails"] });
+  const { fails } = cliOf(server);
+  for (const line of ["job counts", "job counts work"]) {
+    await fails(line, 1, /^proglog: there is no topic "mail"; did you mean "mails"\?\n$/);
+  }
+  await server.client().createTopic("mail");
+  await fails("job counts", 1, /has no proglog consumer group yet/);
+  await fails("job counts work", 0, /there is no consumer group "work" for the topic "mail"\n$/);
+});
+
+test("a client with one permission gets no false warning, and learns what --all has done", async (t) => {
+  const all = await credentials();
+  const folder = makeFolder(t);
+  const policy = "p, root, *, administer\np, root, *, consume\np, nobody, mail, produce\n";
+  await using server = await startTestServer({ settings: writeServerFiles(folder, all, policy) });
+  const as = (name: "root" | "nobody") => {
+    const pems = { ca: all.authority.cert, cert: all[name].cert, key: all[name].key };
+    const flags = Object.entries(pems).flatMap(([kind, pem]) => {
+      const file = join(folder, `cli-${name}-${kind}.pem`);
+      writeFileSync(file, pem);
+      return [`--tls-${kind}-file`, file];
+    });
+    return cliOf(server, ...flags);
+  };
+  await server.client({ tls: { ca: all.authority.cert, ...all.root } }).queue("mail");
+  const producer = as("nobody");
+  await producer.out("job add --data 1");
+  await producer.out("job add --data 2 --job-id later --delay 1h");
+  await producer.fails("job cancel --job-id later", 1, /cannot be listed: name the group/);
+  assert.equal(
+    await producer.out("job cancel mail-workers --job-id later"),
+    "the job was cancelled",
+  );
+  await as("root").fails(
+    "job cancel --all",
+    1,
+    /cancelled 1 waiting job and .*, but failed to cancel the delayed ones: .*produce/,
+  );
+});
