@@ -17,7 +17,7 @@ import {
   Stat,
 } from "../kit/index.ts";
 import { useLatest, usePoll } from "../state/poll.ts";
-import { hrefOf } from "../state/router.ts";
+import { groupHref, hrefOf } from "../state/router.ts";
 import { withPoint } from "../state/series.ts";
 import { log } from "../state/server.ts";
 import { usePermissions } from "../state/session.ts";
@@ -73,7 +73,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
     return (
       <>
         <PageHeader title={title} parent={PARENT} />
-        <Missing what="group" error={error} href={PARENT.href} />
+        <Missing what="group" error={error} href={PARENT.href} hrefOfSimilar={groupHref} />
       </>
     );
   }

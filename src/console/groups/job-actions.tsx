@@ -11,7 +11,7 @@ import { formatCount, formatZonedTime, type IconName, plural } from "../kit/inde
 import { log } from "../state/server.ts";
 import type { Control } from "./group-dialogs.tsx";
 import { type Job, positionOf } from "./job.ts";
-import type { Queue } from "./job-sources.ts";
+import { isDiscarded, type Queue } from "./job-sources.ts";
 
 export interface JobAction extends Control {
   readonly button: string;
@@ -27,6 +27,7 @@ export function mayRedrive({ topic: { topic, deadTopic }, may }: Queue): boolean
 export function actionsOf(queue: Queue, job: Job, leaderCancels: boolean): JobAction[] {
   const { state, stored, origin, receipt, nextAttemptAtMs } = job;
   const may = queue.may.get(queue.topic.topic);
+  if (["finished", "cancelled", "unknown"].includes(state) || isDiscarded(queue, job)) return [];
   if (stored === undefined) {
     return may?.produce === true && receipt !== undefined ? [cancel(queue, job, { receipt })] : [];
   }
@@ -35,7 +36,8 @@ export function actionsOf(queue: Queue, job: Job, leaderCancels: boolean): JobAc
     return mayRedrive(queue) ? [redrive(queue, job, stored), discard(queue, job, stored)] : [];
   }
   if (state === "active") return laneOf(queue, job) === undefined ? [] : [skip(queue, job, stored)];
-  const isHeldBack = state === "retrying" || nextAttemptAtMs !== undefined;
+  const isLocated = job.isLookup !== true || laneOf(queue, job) !== undefined;
+  const isHeldBack = isLocated && (state === "retrying" || nextAttemptAtMs !== undefined);
   return [
     ...(isHeldBack ? [retry(queue, job, stored), skip(queue, job, stored)] : []),
     ...(leaderCancels && origin !== undefined ? [cancel(queue, job, origin)] : []),
@@ -116,7 +118,7 @@ function skip({ group, topic: { topic } }: Queue, job: Job, stored: Stored): Job
   };
 }
 
-/** Unlike `retryJob`, this also runs a postponed job, and never redrives one that has died since it was listed. */
+/** Unlike `retryJob`, this never redrives a job that has died since it was listed. */
 function retry(queue: Queue, job: Job, stored: Stored): JobAction {
   return {
     ...retrying(queue, { retry: stored }),

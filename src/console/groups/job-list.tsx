@@ -15,7 +15,8 @@ import {
 import { useLatest } from "../state/poll.ts";
 import { topicHref } from "../state/router.ts";
 import type { Control } from "./group-dialogs.tsx";
-import type { Job, ListedState } from "./job.ts";
+import { isSameJob, type Job, type ListedState } from "./job.ts";
+import { useJobWithId } from "./job-lookup.ts";
 import { useJobPage } from "./job-page.ts";
 import { JobRows } from "./job-rows.tsx";
 import type { ReadPart } from "./job-scan.ts";
@@ -32,7 +33,7 @@ interface JobListProps {
   readonly queue: Queue;
   readonly state: ListedState;
   readonly search: string;
-  /** Limits waiting jobs to the postponed ones, and active jobs to the long-running ones. */
+  /** Limits active jobs to the long-running ones. */
   readonly isNarrowed: boolean;
   readonly confirm: (control: Control) => void;
 }
@@ -49,7 +50,8 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
   const needed = [...(readsLetters ? [] : [topic]), ...(isDead ? [deadTopic] : [])];
   const denied = needed.find((name) => queue.may.get(name)?.consume !== true);
   const isLimited = denied !== undefined || isLeaderOlder;
-  const isUnavailable = isLimited && (isDead || search !== "");
+  const hasLanes = state === "delayed" || state === "active" || state === "retrying";
+  const isUnavailable = isLimited && (!hasLanes || search !== "");
   const readsLanes = isLimited || isNarrowed;
 
   // The tokens that lead to the current page. Those of the leader's list mean nothing for lanes, and vice versa.
@@ -57,12 +59,8 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
   const tokens = trail.readsLanes === readsLanes ? trail.tokens : [];
   const read: ReadPart<Job> = async (...request) => {
     if (isUnavailable) return NOTHING(...request);
-    if (readsLanes) {
-      return laneJobs(
-        isNarrowed && state === "active" ? lanes.filter(isLongRunning) : lanes,
-        state,
-      )(...request);
-    }
+    if (readsLanes)
+      return laneJobs(isNarrowed ? lanes.filter(isLongRunning) : lanes, state)(...request);
     try {
       return await (
         readsLetters ? newestLetters(queue.topic, letters) : listedJobs(queue, state, search)
@@ -85,6 +83,14 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
     remove,
   } = useJobPage(key, read, tokens.at(-1) ?? "");
   const page = useLatest(current);
+  const looksUp = queue.may.get(topic)?.consume === true && tokens.length === 0;
+  const lookup = useJobWithId(queue, looksUp ? search : "");
+  const match = lookup.data ?? undefined;
+  const listed = isUnavailable ? [] : (page?.rows ?? []);
+  const isMatch = (job: Job): boolean => match !== undefined && isSameJob(match, job);
+  // Prefer the list's row for the same job, because it can have more actions.
+  const first = match && (listed.find((job) => isMatch(job) && job.state === match.state) ?? match);
+  const jobs = first === undefined ? listed : [first, ...listed.filter((job) => !isMatch(job))];
 
   const source = isDead ? deadTopic : topic;
   const limitation = isLimited && (
@@ -103,8 +109,6 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
       </Notice>
     </div>
   );
-  if (isUnavailable) return <>{limitation}</>;
-
   const onAction = (action: Control, job: Job): void =>
     confirm({
       ...action,
@@ -114,8 +118,25 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
         return message;
       },
     });
+  const rows = (
+    <JobRows
+      {...{ queue, jobs, onAction }}
+      startsWithMatch={first !== undefined}
+      leaderCancels={!isLeaderOlder}
+    />
+  );
+  if (isUnavailable) {
+    return (
+      <>
+        {limitation}
+        {rows}
+      </>
+    );
+  }
+
+  const problem = error ?? lookup.error;
   const kind =
-    readsLanes && state === "waiting" ? "postponed" : isNarrowed ? "long-running" : state;
+    readsLanes && state === "delayed" ? "postponed" : isNarrowed ? "long-running" : state;
   const next = page?.isComplete === true ? page.next : "";
   const onNext = (): void => {
     // Ignore the second click of a double click, which arrives while the list still shows the previous page.
@@ -124,21 +145,17 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
   return (
     <>
       {limitation}
-      {error && (
+      {problem && (
         <div class="card-body">
-          <Problem error={error} />
+          <Problem error={problem} />
         </div>
       )}
-      <JobRows
-        queue={queue}
-        jobs={page?.rows ?? []}
-        leaderCancels={!isLeaderOlder}
-        onAction={onAction}
-      />
+      {rows}
       <div class="job-status muted" role="status">
         {page === undefined && error === undefined && <Skeleton />}
         {page?.isComplete === true &&
           page.rows.length === 0 &&
+          match?.state !== state &&
           next === "" &&
           `No ${tokens.length > 0 ? "more " : ""}${kind} jobs${search && ` contain “${printable(search)}”`}.`}
         {page?.isComplete === false && resume === undefined && "Still searching…"}

@@ -1,19 +1,29 @@
 import type { VNode } from "preact";
 import { hasPriorities, printable, printableLines, priorityOfPartition, runningMsOf } from "#base";
 import type { GroupLane } from "#clients/browser";
-import { Badge, Button, formatAge, formatZonedTime, plural } from "../kit/index.ts";
+import { Badge, Button, formatAge, formatZonedTime, plural, type Tone } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { usePoll } from "../state/poll.ts";
 import { topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { useFailureTimes } from "./failure-times.ts";
-import { type Job, positionOf, titleOf } from "./job.ts";
+import { type Job, positionOf, STATE_NAMES, titleOf } from "./job.ts";
 import { actionsOf, type JobAction, laneOf } from "./job-actions.tsx";
-import { type Queue, readableTopicOf, useContents } from "./job-sources.ts";
+import { isDiscarded, type Queue, readableTopicOf, useContents } from "./job-sources.ts";
+
+const NAMES = { ...STATE_NAMES, cancelled: "Cancelled", unknown: "Outcome unknown" };
+const TONES: Readonly<Partial<Record<Job["state"], Tone>>> = {
+  active: "accent",
+  retrying: "warning",
+  dead: "danger",
+  finished: "good",
+};
 
 interface JobRowsProps {
   readonly queue: Queue;
   readonly jobs: readonly Job[];
+  /** Whether the first job has the id that was searched for. Its state is then shown, as it may not be the tab's. */
+  readonly startsWithMatch: boolean;
   readonly leaderCancels: boolean;
   readonly onAction: (action: JobAction, job: Job) => void;
 }
@@ -29,6 +39,7 @@ function letterOf({ stored, timestampMs }: Job): { offset: number; timestampMs: 
 
 function timingOf(job: Job, lane: GroupLane | undefined, failedAtMs: number | undefined): string {
   const { state, stored, nextAttemptAtMs } = job;
+  if (state === "finished" || state === "cancelled" || state === "unknown") return "";
   if (state === "dead") {
     return `Failed ${failedAtMs === undefined ? "…" : formatZonedTime(failedAtMs)}`;
   }
@@ -43,7 +54,8 @@ function timingOf(job: Job, lane: GroupLane | undefined, failedAtMs: number | un
   return `${stored === undefined ? "Delayed" : "Postponed"} · ${due}`;
 }
 
-export function JobRows({ queue, jobs, leaderCancels, onAction }: JobRowsProps): VNode {
+export function JobRows(props: JobRowsProps): VNode {
+  const { queue, jobs, startsWithMatch, leaderCancels, onAction } = props;
   const { topic, deadTopic } = queue.topic;
   const showsPriority = usePoll(
     topic,
@@ -52,9 +64,10 @@ export function JobRows({ queue, jobs, leaderCancels, onAction }: JobRowsProps):
   ).data;
   const failedAtMsOf = useFailureTimes(
     deadTopic,
-    jobs.filter(({ state }) => state === "dead").map(letterOf),
+    jobs.filter((job) => job.state === "dead" && readableTopicOf(queue, job)).map(letterOf),
   );
-  const row = (job: Job): VNode => {
+  const row = (job: Job, at: number): VNode => {
+    const isMatch = startsWithMatch && at === 0;
     const { state, stored, partition, jobId, key, value, attempts, error, progress } = job;
     const title = titleOf(job);
     const source = readableTopicOf(queue, job);
@@ -65,7 +78,7 @@ export function JobRows({ queue, jobs, leaderCancels, onAction }: JobRowsProps):
       stored && (jobId || key) && positionOf(job),
     ];
     return (
-      <li class="job" key={job.id}>
+      <li class={isMatch ? "job job-match" : "job"} key={job.id}>
         <div class="job-name">
           <div class="row">
             {source === undefined ? (
@@ -81,11 +94,18 @@ export function JobRows({ queue, jobs, leaderCancels, onAction }: JobRowsProps):
                 {title}
               </a>
             )}
+            {isMatch && (
+              <Badge tone={TONES[state]}>
+                {isDiscarded(queue, job) ? "Discarded" : NAMES[state]}
+              </Badge>
+            )}
             {priority && (
               <Badge tone={priority === "high" ? "accent" : undefined}>{priority} priority</Badge>
             )}
           </div>
-          <p class="muted">{timingOf(job, lane, failedAtMsOf(letterOf(job)))}</p>
+          {(state !== "dead" || source !== undefined) && (
+            <p class="muted">{timingOf(job, lane, failedAtMsOf(letterOf(job)))}</p>
+          )}
           <p class="faint">{facts.filter(Boolean).join(" · ")}</p>
         </div>
         <div class="job-details mono">

@@ -30,7 +30,11 @@ export function listedJobs(
   search: string,
 ): ReadPart<Job> {
   return async (after, limit, signal) => {
-    const query = { topic, state, search, after, limit, allLetters: true, signal };
+    const kind =
+      state === "waiting" || state === "delayed"
+        ? ({ state: "waiting", only: state === "waiting" ? "queued" : state } as const)
+        : { state };
+    const query = { topic, ...kind, search, after, limit, allLetters: true, signal };
     const { jobs, next } = await log.jobPage(group, query);
     return { rows: jobs.map((job) => jobOfListing(job, state)), next };
   };
@@ -86,6 +90,12 @@ export function newestLetters(
     const hasMore = openRanges(stored, settled, limit, 1).length > 0;
     return { rows: cache.last.rows, next: hasMore ? String(ranges[0]?.from) : "" };
   };
+}
+
+/** A discarded job stays dead, but is no longer listed, and cannot be redriven. */
+export function isDiscarded({ topic: { settled = [] } }: Queue, { state, stored }: Job): boolean {
+  const offset = state === "dead" ? (stored?.offset ?? -1) : -1;
+  return settled.some(({ from, to }) => from <= offset && offset < to);
 }
 
 /** The topic that stores a job. Undefined if the job is delayed, or the client may not read it. */

@@ -1,14 +1,23 @@
-/** A row of the job list, and its conversion from the three forms in which the server reports jobs. */
-import { JOB_ID_HEADER, laneStateOf, type ListedJob, printable } from "#base";
-import { type GroupLane, type HttpRecord, textOf } from "#clients/browser";
+/** A row of the job list, and its conversion from the four forms in which the server reports jobs. */
+import { JOB_ID_HEADER, laneStateOf, type ListedJob, printable, PRIORITY_PARTITIONS } from "#base";
+import {
+  type GroupLane,
+  type HttpRecord,
+  type JobContents,
+  type JobStatus,
+  textOf,
+} from "#clients/browser";
+import { isDelayedJob } from "#clients/core";
 import { formatCount } from "../kit/format.ts";
 import * as limits from "../limits.ts";
 
 export const STATE_NAMES = {
   waiting: "Waiting",
+  delayed: "Delayed",
   active: "Active",
   retrying: "Retrying",
   dead: "Dead",
+  finished: "Finished",
 } as const;
 
 export type ListedState = keyof typeof STATE_NAMES;
@@ -23,7 +32,7 @@ export interface Content {
 export interface Job extends Content {
   /** Identifies the row. */
   readonly id: string;
-  readonly state: ListedState;
+  readonly state: ListedState | "cancelled" | "unknown";
   /** Where the group reads the job, which is its dead letter if it has one. Undefined while the job is delayed. */
   readonly stored: (Position & { readonly redriven: boolean }) | undefined;
   /** Where the job was appended, if that is known. */
@@ -39,6 +48,8 @@ export interface Job extends Content {
   readonly timestampMs: number;
   /** Whether the record must be read, because its content is missing or may need a schema. */
   readonly needsRead: boolean;
+  /** Set for the result of a lookup by id, which does not say whether the job is read from a dead letter. */
+  readonly isLookup?: boolean;
 }
 
 interface Position {
@@ -92,6 +103,37 @@ export function jobOfListing(listed: ListedJob, state: ListedState): Job {
   };
 }
 
+export function jobOfLookup(found: JobStatus & JobContents): Job {
+  const { state, jobId, partition = 0, offset, letterOffset, receipt, priority, record } = found;
+  const { key = null, value = null, timestampMs = 0 } = record ?? {};
+  const status = {
+    state,
+    partition: priority === undefined ? partition : PRIORITY_PARTITIONS[priority],
+    offset: offset ?? 0,
+    noPosition: offset === undefined,
+    ...(jobId !== undefined && { jobId }),
+    ...(letterOffset !== undefined && { letterOffset }),
+    ...(receipt !== undefined && { receipt }),
+  };
+  const job = jobOfListing({ status, key, value, headers: [], timestampMs }, "waiting");
+  return {
+    ...job,
+    state: isDelayedJob(found) ? "delayed" : state,
+    partition: offset === undefined && priority === undefined ? undefined : status.partition,
+    attempts: found.attempts ?? 0,
+    error: found.error ?? "",
+    progress: found.progress === undefined ? undefined : JSON.stringify(found.progress),
+    nextAttemptAtMs: found.nextAttemptAt?.getTime(),
+    needsRead: job.needsRead || record === undefined,
+    isLookup: true,
+  };
+}
+
+export function isSameJob(a: Job, b: Job): boolean {
+  if (a.origin === undefined) return a.receipt !== undefined && a.receipt === b.receipt;
+  return a.origin.partition === b.origin?.partition && a.origin.offset === b.origin.offset;
+}
+
 export function jobOfLetter(letter: HttpRecord): Job {
   const number = (of: string): number =>
     Number(previewOf(headerOf(letter, `proglog-${of}`)) ?? Number.NaN);
@@ -113,7 +155,7 @@ export function jobOfLetter(letter: HttpRecord): Job {
   };
 }
 
-const LANE_STATES = { running: "active", failing: "retrying", postponed: "waiting" } as const;
+const LANE_STATES = { running: "active", failing: "retrying", postponed: "delayed" } as const;
 
 /** The first job of a lane (the unfinished records of one key). The lane's `key` is not used, because it can be lossy. */
 export function jobOfLane(lane: GroupLane): Job {

@@ -1,38 +1,26 @@
 /** The card that lists a group's jobs. Its topic, state and search text are in the URL. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { stuckKeysOf } from "#base";
-import type { GroupTopic } from "#clients/browser";
-import {
-  Button,
-  Card,
-  ConfirmDialog,
-  formatShort,
-  SearchBox,
-  Segmented,
-  toast,
-} from "../kit/index.ts";
+import type { GroupTopic, JobCounts } from "#clients/browser";
+import { Card, formatShort, SearchBox, Segmented } from "../kit/index.ts";
 import { hrefOf, navigate, type Query, useRoute } from "../state/router.ts";
-import { log } from "../state/server.ts";
+import { BulkActions, hasBulkActions } from "./bulk-actions.tsx";
 import type { Control } from "./group-dialogs.tsx";
 import { type ListedState, STATE_NAMES } from "./job.ts";
-import { mayRedrive, redriveAll, retryAll } from "./job-actions.tsx";
+import { useCounts } from "./job-counts.ts";
 import { JobList } from "./job-list.tsx";
 import type { Queue } from "./job-sources.ts";
 import { isLongRunning, stuckKeysIn } from "./lanes.ts";
 
 const NOTES: Readonly<Record<ListedState, string>> = {
-  waiting:
-    "These jobs wait for a worker, for an earlier job with their key, or until they are due.",
+  waiting: "These jobs wait for a worker, or for an earlier job with their key.",
+  delayed:
+    "These jobs were added with a delay, or postponed by their handlers, and are not due yet.",
   active: "Handlers are running these jobs. If one hangs, skip its job.",
   retrying: "Each of these jobs blocks its key until it succeeds, or you skip or cancel it.",
   dead: "The group gave up on these jobs. Fix the cause, then redrive them.",
-};
-
-/** In a busy group, these jobs would be hard to find among the others. */
-const NARROWINGS: Readonly<Partial<Record<ListedState, string>>> = {
-  waiting: "Only postponed",
-  active: "Only long-running",
+  finished:
+    "These jobs have succeeded. They are listed newest first, until retention deletes them.",
 };
 
 interface JobsCardProps extends Omit<Queue, "topic"> {
@@ -48,38 +36,46 @@ function troubleOf(topic: GroupTopic): ListedState | undefined {
   return topic.lanes.some(isLongRunning) ? "active" : undefined;
 }
 
-/** Waiting jobs have no count, because the group's figures omit the delayed ones. */
-function labelsOf(topic: GroupTopic): Record<ListedState, string> {
-  const label = (state: ListedState, count: number): string =>
-    `${STATE_NAMES[state]} ${formatShort(count)}`;
-  return {
-    waiting: STATE_NAMES.waiting,
-    active: label("active", topic.leasedRecords),
-    retrying: label("retrying", stuckKeysOf(topic)),
-    dead: label("dead", topic.deadRecords),
-  };
+function labelsOf(counts: Partial<JobCounts>): Record<ListedState, string> {
+  const labels: Record<ListedState, string> = { ...STATE_NAMES };
+  for (const [state, count] of Object.entries(counts) as [keyof JobCounts, number][]) {
+    labels[state] += ` ${formatShort(count)}`;
+  }
+  return labels;
 }
 
-export function JobsCard({ group, topics, may, confirm }: JobsCardProps): VNode | null {
+export function JobsCard(props: JobsCardProps): VNode | null {
+  return props.topics.length === 0 ? null : <TopicJobs {...props} />;
+}
+
+function TopicJobs({ group, topics, may, confirm }: JobsCardProps): VNode {
   const { path, query } = useRoute();
   // The default is chosen once, so that the list does not switch while the user reads it.
   const [troubled] = useState(() => topics.find(troubleOf));
   const name = query.get("topic") ?? troubled?.topic;
-  const topic = topics.find((each) => each.topic === name) ?? topics[0];
-  if (topic === undefined) return null;
+  const topic = topics.find((each) => each.topic === name) ?? (topics[0] as GroupTopic);
   const asked = query.get("state") ?? (troubled && troubleOf(troubled)) ?? "";
   const state = Object.hasOwn(STATE_NAMES, asked) ? (asked as ListedState) : "waiting";
   const search = query.get("search") ?? "";
-  const narrowing = search === "" ? NARROWINGS[state] : undefined;
-  const isNarrowed = narrowing !== undefined && query.has("narrow");
+  // In a busy group, a hung job would be hard to find among the others.
+  const canNarrow = search === "" && state === "active";
+  const isNarrowed = canNarrow && query.has("narrow");
   const show = (changes: Query): void =>
     navigate(hrefOf(path, { group, topic: topic.topic, state, search, ...changes }), {
       replace: true,
     });
   const queue = { group, topic, may };
+  const counts = useCounts(queue);
+  // A list that is no longer polled, or shows a later page, starts again after a bulk action.
+  const [bulkChanges, setBulkChanges] = useState(0);
+  const confirmBulk = (control: Control): void =>
+    confirm({
+      ...control,
+      run: (signal) => control.run(signal).finally(() => setBulkChanges((count) => count + 1)),
+    });
   // Next to search results, "all" would seem to mean the matches.
-  const actions = search === "" && (
-    <BulkActions key={topic.topic} queue={queue} state={state} confirm={confirm} />
+  const actions = search === "" && hasBulkActions(state) && (
+    <BulkActions key={topic.topic} {...{ queue, state, counts }} confirm={confirmBulk} />
   );
   return (
     <Card title="Jobs" note={NOTES[state]} actions={actions}>
@@ -100,19 +96,19 @@ export function JobsCard({ group, topics, may, confirm }: JobsCardProps): VNode 
         )}
         <Segmented
           label="Job state"
-          options={labelsOf(topic)}
+          options={labelsOf(counts.byState)}
           value={state}
           onChange={(chosen) => show({ state: chosen })}
         />
         <span class="spacer not-on-phone" />
-        {narrowing && (
+        {canNarrow && (
           <label class="row muted">
             <input
               type="checkbox"
               checked={isNarrowed}
               onChange={() => show({ narrow: isNarrowed ? "" : "true" })}
             />
-            {narrowing}
+            Only long-running
           </label>
         )}
         <SearchBox
@@ -122,54 +118,9 @@ export function JobsCard({ group, topics, may, confirm }: JobsCardProps): VNode 
         />
       </div>
       <JobList
-        key={JSON.stringify([topic.topic, state, search, isNarrowed])}
+        key={JSON.stringify([topic.topic, state, search, isNarrowed, bulkChanges])}
         {...{ queue, state, search, isNarrowed, confirm }}
       />
     </Card>
-  );
-}
-
-function BulkActions(
-  props: Pick<JobsCardProps, "confirm"> & { readonly queue: Queue; readonly state: ListedState },
-): VNode {
-  const { queue, state, confirm } = props;
-  const { topic, deadTopic, deadRecords } = queue.topic;
-  const [isDeleting, setDeleting] = useState(false);
-  const hasDead = state === "dead" && deadRecords > 0;
-  const hasRetrying = state === "retrying" && stuckKeysIn(queue.topic) > 0;
-  const remove = async (signal: AbortSignal): Promise<void> => {
-    await log.deleteTopic(deadTopic, { signal });
-    toast("The dead letters were deleted.");
-  };
-  return (
-    <>
-      {hasRetrying && queue.may.get(topic)?.changeGroups && (
-        <Button icon="redo" onClick={() => confirm(retryAll(queue))}>
-          Retry all
-        </Button>
-      )}
-      {hasDead && queue.may.get(deadTopic)?.administer && (
-        <Button kind="quiet" icon="trash" onClick={() => setDeleting(true)}>
-          Delete all
-        </Button>
-      )}
-      {hasDead && mayRedrive(queue) && (
-        <Button icon="redo" onClick={() => confirm(redriveAll(queue))}>
-          Redrive all
-        </Button>
-      )}
-      {isDeleting && (
-        <ConfirmDialog
-          title="Delete all dead letters?"
-          action="Delete dead letters"
-          name={deadTopic}
-          onSubmit={remove}
-          onClose={() => setDeleting(false)}
-        >
-          This deletes the dead-letter queue, including redriven records that are not finished yet.
-          It cannot be undone. The original records in <strong>{topic}</strong> are not changed.
-        </ConfirmDialog>
-      )}
-    </>
   );
 }

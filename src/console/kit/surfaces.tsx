@@ -181,6 +181,8 @@ interface MissingProps {
   readonly error: ProglogError;
   /** The URL of the topic or group list. */
   readonly href: string;
+  /** Returns the URL of the page for a name that the server has suggested. */
+  readonly hrefOfSimilar?: (name: string) => string;
 }
 
 /**
@@ -192,7 +194,8 @@ export function isMissing({ code }: ProglogError): boolean {
 }
 
 /** Stands in for a topic or group that does not exist, or that the client may not see. */
-export function Missing({ what, error, href }: MissingProps): VNode {
+export function Missing({ what, error, href, hrefOfSimilar }: MissingProps): VNode {
+  const { similar } = error.details;
   const isDenied = error.code === "PERMISSION_DENIED";
   const text = isDenied
     ? "The ACL does not grant you permission to view it."
@@ -206,6 +209,15 @@ export function Missing({ what, error, href }: MissingProps): VNode {
         title={isDenied ? `You do not have access to this ${what}` : `This ${what} does not exist`}
         text={text}
       >
+        {similar !== undefined && hrefOfSimilar && (
+          <p>
+            Did you mean{" "}
+            <a class="link" href={hrefOfSimilar(similar)}>
+              {printable(similar)}
+            </a>
+            ?
+          </p>
+        )}
         <a class="button" href={href}>
           Show all {what}s
         </a>

@@ -203,7 +203,7 @@ export function groupTests(): void {
     await untilFigure(page, "Dead letters", "2");
     await showJobs(page, "Waiting");
     await list.getByText("behind").waitFor();
-    await list.getByLabel("Only postponed").check();
+    await showJobs(page, "Delayed");
     await list.getByText("behind").waitFor({ state: "detached" });
     await list.getByRole("link", { name: "later" }).waitFor();
     await untilFigure(page, "Stuck keys", "0");
@@ -221,7 +221,7 @@ export function groupTests(): void {
     await until(() => handled.includes("chosen"), "the dead letter is not handled");
 
     await confirm("Pause");
-    await showJobs(page, "Waiting");
+    await showJobs(page, "Delayed");
     await confirm("Retry later");
     await page.getByText("Records in jobs are waiting.").waitFor();
     await page.getByText("the Resume button").waitFor();

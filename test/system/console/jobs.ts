@@ -11,11 +11,17 @@ import { confirmAction, expectAccessible, MARKUP, showJobs, untilFigure, visit }
 const HOUR_MS = 3_600_000;
 const PATIENT = { backoff: { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS }, onError: () => undefined };
 const GROUP_PAGE = "/console/group?group=work";
-const LIST = /\/v1\/jobs\?/;
+const LIST = /\/v1\/jobs(\/counts|\/record)?\?/;
 
 const cardOf = (page: Page) => page.getByRole("region", { name: "Jobs" });
 const rowsOf = (page: Page, hasText = "") => cardOf(page).getByRole("listitem").filter({ hasText });
 const search = (page: Page, text: string) => page.getByRole("searchbox").fill(text);
+
+async function untilCounts(page: Page, counts: Readonly<Record<string, number>>): Promise<void> {
+  for (const [state, count] of Object.entries(counts)) {
+    await page.getByRole("radio", { name: `${state} ${count}`, exact: true }).waitFor();
+  }
+}
 
 /** Leaves one retrying, one dead and one delayed job. */
 async function fail(client: ReturnType<TestServer["client"]>, topic: string): Promise<void> {
@@ -36,6 +42,97 @@ async function fail(client: ReturnType<TestServer["client"]>, topic: string): Pr
 }
 
 export function jobTests(): void {
+  test("a person empties a queue while a job runs, finds that job by its id, and retries all dead ones", async () => {
+    await using server = await startTestServer();
+    const mail = await server.client().queue<string>("mail");
+    const add = (kind: string, length: number, options = {}) =>
+      mail.addAll(Array.from({ length }, (_, at) => ({ data: kind, id: kind + at, ...options })));
+    await add("bad", 3);
+    await add("flaky", 2);
+    await mail.add(MARKUP, { id: MARKUP });
+    const succeeded: string[] = [];
+    let isRepaired = false;
+    const hang = new AbortController();
+    await using _worker = mail.work(async (job) => {
+      if (job.data === "flaky") throw new Error("timed out");
+      if (job.data === "bad" && !isRepaired) return job.reject("no mailbox");
+      if (!hang.signal.aborted) await once(hang.signal, "abort");
+      return succeeded.push(job.id);
+    }, PATIENT);
+    using _release = { [Symbol.dispose]: () => hang.abort() };
+    await until(async () => (await mail.get(MARKUP))?.state === "active", "the job does not run");
+    await add("queued", 25);
+    await add("later", 4, { delayMs: HOUR_MS });
+
+    await using visitor = await visit(`${server.httpUrl}/console/group?group=mail-wrokers`);
+    const { page } = visitor;
+    await page.getByRole("link", { name: "mail-workers" }).click();
+    await untilCounts(page, { Waiting: 25, Delayed: 4, Active: 1, Retrying: 2, Dead: 3 });
+    await showJobs(page, "Waiting");
+    await page.getByRole("button", { name: "Next page" }).click();
+    await rowsOf(page, "queued10").waitFor();
+    for (const [state, count] of Object.entries({ Waiting: 25, Delayed: 4, Retrying: 2 })) {
+      await showJobs(page, state);
+      const kind = state.toLowerCase();
+      assert.match(
+        await confirmAction(page, "Cancel all"),
+        RegExp(`${count} ${kind} jobs in mail`),
+      );
+      await page.getByText(`No ${kind} jobs.`).waitFor();
+    }
+    await untilCounts(page, { Waiting: 0, Delayed: 0, Active: 1, Retrying: 0, Dead: 3 });
+    assert.equal(await page.getByRole("button", { name: "Cancel all" }).count(), 0);
+
+    const found = (state: string) => rowsOf(page).first().getByText(state, { exact: true });
+    await search(page, MARKUP);
+    await found("Active").waitFor();
+    hang.abort();
+    await found("Finished").waitFor();
+    await rowsOf(page).getByText(JSON.stringify(MARKUP), { exact: true }).waitFor();
+    assert.equal(await rowsOf(page).getByRole("button").count(), 0);
+    await expectAccessible(page);
+    await search(page, "later2");
+    await found("Cancelled").waitFor();
+    await search(page, "proglog:0:1");
+    await found("Dead").waitFor();
+    await rowsOf(page, "bad1").getByText("no mailbox").waitFor();
+
+    isRepaired = true;
+    await search(page, "");
+    await rowsOf(page).waitFor({ state: "detached" });
+    await showJobs(page, "Dead");
+    assert.match(await confirmAction(page, "Redrive all"), /Redrive 3 dead jobs/);
+    await untilCounts(page, { Dead: 0 });
+    await showJobs(page, "Finished");
+    await rowsOf(page).nth(3).waitFor();
+    const newestFirst = await rowsOf(page).getByRole("link").allInnerTexts();
+    assert.deepEqual(newestFirst, [MARKUP, "bad2", "bad1", "bad0"]);
+    assert.deepEqual(succeeded.sort(), [MARKUP, "bad0", "bad1", "bad2"]);
+  });
+
+  test("a job that was found by its id has the actions of its own state, and none once discarded", async () => {
+    await using server = await startTestServer();
+    const mail = await server.client().queue<string>("mail", { group: "work" });
+    await mail.add("x", { id: "a", priority: "low" });
+    await mail.add("x", { id: "b", priority: "high", delayMs: HOUR_MS });
+    await using _worker = mail.work((job) => job.reject("no mailbox"), PATIENT);
+    await mail.wait("a");
+    await using visitor = await visit(`${server.httpUrl}${GROUP_PAGE}&state=finished&search=b`);
+    const { page } = visitor;
+    await rowsOf(page, "high priority").getByText("Delayed", { exact: true }).waitFor();
+    await confirmAction(page, "Cancel b");
+    await rowsOf(page, "Cancelled").waitFor();
+    await search(page, "a");
+    await rowsOf(page, "low priority").getByRole("button", { name: "Redrive a" }).waitFor();
+
+    await page.goto(`${server.httpUrl}${GROUP_PAGE}&state=dead`);
+    assert.match(await confirmAction(page, "Discard all"), /1 dead job in mail/);
+    await untilCounts(page, { Dead: 0 });
+    await search(page, "a");
+    await rowsOf(page, "Discarded").waitFor();
+    assert.equal(await rowsOf(page).getByRole("button").count(), 0);
+  });
+
   test("a person finds one of 150 dead jobs, and redrives it", async () => {
     await using server = await startTestServer({ topics: ["mail"] });
     const mail = server.client().topic("mail");
@@ -120,13 +217,14 @@ export function jobTests(): void {
 
     await showJobs(page, "Waiting");
     assert.ok((await confirmAction(page, `Cancel ${MARKUP}`)).includes(`Job ${MARKUP} at`));
-    assert.match(await confirmAction(page, "Cancel delayed"), /delayed due .*for all groups/s);
     await page.getByRole("button", { name: "Cancel raced" }).click();
     await jobs.cancelJob("work", { jobId: "raced" });
     await page.getByRole("button", { name: "Cancel job" }).click();
     await page.getByRole("alert").getByText("The job was not cancelled").waitFor();
     await expectAccessible(page);
     await page.getByRole("button", { name: "Keep job" }).click();
+    await showJobs(page, "Delayed");
+    assert.match(await confirmAction(page, "Cancel delayed"), /delayed due .*for all groups/s);
 
     // A redriven job is addressed by its dead letter, except to cancel it.
     await showJobs(page, "Retrying");
@@ -148,7 +246,7 @@ export function jobTests(): void {
     const jobs = client.topic("jobs");
     await client.createGroup("work", { topic: "jobs" });
     for (let count = 0; count < 32; count++) await jobs.produce({ value: "x".repeat(500_000) });
-    await jobs.produce({ key: "needle", value: "x" }, { delayMs: HOUR_MS });
+    await jobs.produce({ key: "needle", value: "x" });
     await using visitor = await visit(`${server.httpUrl}${GROUP_PAGE}&state=active`);
     const { page } = visitor;
     let requests = 0;
@@ -174,14 +272,19 @@ export function jobTests(): void {
     const { page } = visitor;
     const error = { code: "UNKNOWN_METHOD", message: "the leader does not support ListJobs" };
     await page.route(LIST, (route) => route.fulfill({ status: 404, json: { error } }));
+    await page.reload();
     await showJobs(page, "Retrying");
     await page.getByText("Upgrade the leader and reload").waitFor();
     await rowsOf(page, "stuck").getByText("timed out").waitFor();
     assert.deepEqual(await rowsOf(page).getByRole("button").allInnerTexts(), ["Retry", "Skip"]);
+    assert.equal(await page.getByRole("button", { name: "Cancel all" }).count(), 0);
     await confirmAction(page, "Skip stuck");
     await showJobs(page, "Dead");
     await confirmAction(page, "Redrive stuck");
+    await search(page, "later");
+    await rowsOf(page, "later").getByText("Delayed", { exact: true }).waitFor();
     await search(page, "lost");
+    await rowsOf(page).waitFor({ state: "detached" });
     await page.getByRole("link", { name: "Search the topic instead" }).click();
     await page.getByText("second").waitFor();
   });
@@ -217,17 +320,25 @@ export function jobTests(): void {
     assert.deepEqual(await buttonsOf("Retrying", "Partition 0, offset 0"), []);
     await page.getByText("“consume” permission on monitored.").waitFor();
     await page.getByRole("combobox", { name: "Topic" }).selectOption("read");
+    await untilCounts(page, { Delayed: 1 });
     assert.deepEqual(await buttonsOf("Retrying", "stuck"), [
+      "Cancel all",
       "Retry all",
       "Retry",
       "Skip",
       "Cancel",
     ]);
-    assert.deepEqual(await buttonsOf("Waiting", "later"), []);
+    assert.deepEqual(await buttonsOf("Delayed", "later"), []);
     await showJobs(page, "Dead");
     await page.getByText("“consume” permission on read.work.dead").waitFor();
     await page.getByRole("combobox", { name: "Topic" }).selectOption("write");
-    assert.deepEqual(await buttonsOf("Dead", "lost"), ["Redrive all", "Redrive", "Discard"]);
-    assert.deepEqual(await buttonsOf("Waiting", "later"), ["Cancel"]);
+    await untilCounts(page, { Delayed: 1 });
+    assert.deepEqual(await buttonsOf("Dead", "lost"), [
+      "Discard all",
+      "Redrive all",
+      "Redrive",
+      "Discard",
+    ]);
+    assert.deepEqual(await buttonsOf("Delayed", "later"), ["Cancel all", "Cancel"]);
   });
 }

@@ -1,0 +1,38 @@
+/** Finds the job whose id is the search text, whatever its state. */
+import { hasCode, limits as baseLimits, utf8Length } from "#base";
+import { referenceOfId } from "#clients/core";
+import { type Polled, usePoll } from "../state/poll.ts";
+import { log } from "../state/server.ts";
+import { type Job, jobOfLookup } from "./job.ts";
+import type { Queue } from "./job-sources.ts";
+
+/** The data is null if no job has the id. An empty id is not looked up. */
+export function useJobWithId(queue: Queue, id: string): Polled<Job | null> {
+  return usePoll(id || undefined, (signal) => lookUp(queue, id, signal));
+}
+
+async function lookUp(
+  { group, topic }: Queue,
+  id: string,
+  signal: AbortSignal,
+): Promise<Job | null> {
+  const isId = utf8Length(id) <= baseLimits.scheduleTextBytesMax;
+  const reference = isId ? referenceOfId(id, baseLimits.topicPartitionsMax) : undefined;
+  if (reference === undefined) return null;
+  const jobs = log.topic(topic.topic, { partition: "all" });
+  const stateOf = (record: boolean) => jobs.jobState(group, reference, { record, signal });
+  try {
+    // A leader on release 0.8.0 cannot return the record.
+    const found = await stateOf(true).catch((error: unknown) =>
+      hasCode(error, "UNKNOWN_METHOD") ? stateOf(false) : Promise.reject(error as Error),
+    );
+    const isRemembered = reference.jobId !== undefined && found.offset !== undefined;
+    const exists = found.state !== "unknown" || found.record !== undefined || isRemembered;
+    return exists ? jobOfLookup(found) : null;
+  } catch (error) {
+    // The text only looks like a position or a receipt, or the topic or the leader has no job ids.
+    const codes = ["INVALID_ARGUMENT", "UNKNOWN_LOG", "UNKNOWN_METHOD"] as const;
+    if (codes.some((code) => hasCode(error, code))) return null;
+    throw error;
+  }
+}
