@@ -10,6 +10,27 @@ import { packageName, root, write } from "./layout.mjs";
 
 const source = path.join(root, "src", "console");
 
+/**
+ * The console runs no workers and opens no queues. esbuild cannot drop unused methods of the client, so these modules
+ * are replaced by stubs with the same export.
+ */
+const OMITTED = {
+  "src/clients/core/queue/open.ts": "openQueue",
+  "src/clients/core/worker/group-consumer.ts": "GroupConsumer",
+};
+
+const omitUnused = {
+  name: "omit-unused",
+  setup(bundler) {
+    bundler.onLoad({ filter: /clients/ }, ({ path: file }) => {
+      const name = OMITTED[path.relative(root, file).replaceAll(path.sep, "/")];
+      if (name === undefined) return undefined;
+      const body = `throw new Error("scripts/console.mjs omits ${name} from the console");`;
+      return { contents: `export function ${name}() { ${body} }` };
+    });
+  },
+};
+
 /** Resolves with the metafile of esbuild, which names the bundled packages, and the files by name. */
 export async function buildConsole(dist) {
   const out = path.join(dist, "console");
@@ -26,6 +47,7 @@ export async function buildConsole(dist) {
     target: ["es2023", "chrome123", "firefox120", "safari17.5"],
     loader: { ".svg": "copy" },
     define: { PACKAGE_NAME: JSON.stringify(packageName) },
+    plugins: [omitUnused],
     minify: true,
     write: false,
     metafile: true,
