@@ -59,8 +59,9 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
   const tokens = trail.readsLanes === readsLanes ? trail.tokens : [];
   const read: ReadPart<Job> = async (...request) => {
     if (isUnavailable) return NOTHING(...request);
-    if (readsLanes)
+    if (readsLanes) {
       return laneJobs(isNarrowed ? lanes.filter(isLongRunning) : lanes, state)(...request);
+    }
     try {
       return await (
         readsLetters ? newestLetters(queue.topic, letters) : listedJobs(queue, state, search)

@@ -99,7 +99,7 @@ export function JobRows(props: JobRowsProps): VNode {
                 {isDiscarded(queue, job) ? "Discarded" : NAMES[state]}
               </Badge>
             )}
-            {priority && (
+            {priority && priority !== "normal" && (
               <Badge tone={priority === "high" ? "accent" : undefined}>{priority} priority</Badge>
             )}
           </div>

@@ -45,17 +45,21 @@ function labelsOf(counts: Partial<JobCounts>): Record<ListedState, string> {
 }
 
 export function JobsCard(props: JobsCardProps): VNode | null {
-  return props.topics.length === 0 ? null : <TopicJobs {...props} />;
-}
-
-function TopicJobs({ group, topics, may, confirm }: JobsCardProps): VNode {
-  const { path, query } = useRoute();
+  const { topics } = props;
+  const { query } = useRoute();
   // The default is chosen once, so that the list does not switch while the user reads it.
   const [troubled] = useState(() => topics.find(troubleOf));
   const name = query.get("topic") ?? troubled?.topic;
-  const topic = topics.find((each) => each.topic === name) ?? (topics[0] as GroupTopic);
+  const topic = topics.find((each) => each.topic === name) ?? topics[0];
+  if (topic === undefined) return null;
   const asked = query.get("state") ?? (troubled && troubleOf(troubled)) ?? "";
   const state = Object.hasOwn(STATE_NAMES, asked) ? (asked as ListedState) : "waiting";
+  return <TopicJobs {...props} topic={topic} state={state} />;
+}
+
+function TopicJobs(props: JobsCardProps & Queue & { readonly state: ListedState }): VNode {
+  const { group, topics, topic, state, may, confirm } = props;
+  const { path, query } = useRoute();
   const search = query.get("search") ?? "";
   // In a busy group, a hung job would be hard to find among the others.
   const canNarrow = search === "" && state === "active";

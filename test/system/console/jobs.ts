@@ -6,7 +6,15 @@ import { startTestServer, type TestServer } from "../../../src/clients/test-serv
 import { until } from "../../support/cluster.ts";
 import { credentials, writeServerFiles } from "../../support/credentials.ts";
 import { makeFolder } from "../../support/program.ts";
-import { confirmAction, expectAccessible, MARKUP, showJobs, untilFigure, visit } from "./rig.ts";
+import {
+  confirmAction,
+  expectAccessible,
+  MARKUP,
+  PHONE,
+  showJobs,
+  untilFigure,
+  visit,
+} from "./rig.ts";
 
 const HOUR_MS = 3_600_000;
 const PATIENT = { backoff: { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS }, onError: () => undefined };
@@ -46,22 +54,31 @@ export function jobTests(): void {
     await using server = await startTestServer();
     const mail = await server.client().queue<string>("mail");
     const add = (kind: string, length: number, options = {}) =>
-      mail.addAll(Array.from({ length }, (_, at) => ({ data: kind, id: kind + at, ...options })));
+      mail.addAll(
+        Array.from({ length }, (_, at) => ({ data: kind, id: `${kind}${at}`, ...options })),
+      );
     await add("bad", 3);
     await add("flaky", 2);
-    await mail.add(MARKUP, { id: MARKUP });
+    await mail.add(MARKUP, { id: MARKUP, key: "ada" });
     const succeeded: string[] = [];
     let isRepaired = false;
     const hang = new AbortController();
-    await using _worker = mail.work(async (job) => {
-      if (job.data === "flaky") throw new Error("timed out");
-      if (job.data === "bad" && !isRepaired) return job.reject("no mailbox");
-      if (!hang.signal.aborted) await once(hang.signal, "abort");
-      return succeeded.push(job.id);
-    }, PATIENT);
+    await using _worker = mail.work(
+      async (job) => {
+        if (job.data === "flaky") throw new Error("timed out");
+        if (job.data === "bad" && !isRepaired) {
+          job.reject("no mailbox");
+          return;
+        }
+        if (!hang.signal.aborted) await once(hang.signal, "abort");
+        succeeded.push(job.id);
+      },
+      { ...PATIENT, concurrency: 1 },
+    );
     using _release = { [Symbol.dispose]: () => hang.abort() };
     await until(async () => (await mail.get(MARKUP))?.state === "active", "the job does not run");
-    await add("queued", 25);
+    // The key keeps the worker from leasing these jobs ahead.
+    await add("queued", 25, { key: "ada" });
     await add("later", 4, { delayMs: HOUR_MS });
 
     await using visitor = await visit(`${server.httpUrl}/console/group?group=mail-wrokers`);
@@ -101,6 +118,9 @@ export function jobTests(): void {
     await search(page, "");
     await rowsOf(page).waitFor({ state: "detached" });
     await showJobs(page, "Dead");
+    await page.setViewportSize(PHONE);
+    const box = await page.getByRole("button", { name: "Redrive all" }).boundingBox();
+    assert.ok(box !== null && box.x + box.width < PHONE.width, "a phone cuts the button off");
     assert.match(await confirmAction(page, "Redrive all"), /Redrive 3 dead jobs/);
     await untilCounts(page, { Dead: 0 });
     await showJobs(page, "Finished");
