@@ -87,7 +87,10 @@ export async function warnOfSimilarGroup(
 ): Promise<void> {
   const groups = await groupsOf(context, client, topic);
   if (groups?.isComplete !== true || groups.workers.includes(group)) return;
-  const similar = nearest(group, groups.workers);
+  // Short or numbered names, such as test-1 and test-2, resemble each other on purpose.
+  const lettersOf = (name: string): string => name.replace(/\d+/g, "");
+  const others = groups.workers.filter((each) => lettersOf(each) !== lettersOf(group));
+  const similar = nearest(group, others, Math.min(2, Math.floor(group.length / 4)));
   if (similar === undefined) return;
   notice(context, `creating the group ${JSON.stringify(group)}; did you mean "${similar}"?`);
 }

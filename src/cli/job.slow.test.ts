@@ -141,7 +141,7 @@ test("every command names the likely group for a misspelled one", async () => {
   await using server = await startTestServer();
   await fill(server);
   await server.client().createGroup("audit", { topic: "mail" });
-  const { fails } = cliOf(server);
+  const { out, fails } = cliOf(server);
   const hint = /^proglog: .*"mail-wrokers".*; did you mean "mail-workers"\?\n$/;
   for (const [line, code] of Object.entries({
     "job state ? --job-id w1": 0,
@@ -157,6 +157,7 @@ test("every command names the likely group for a misspelled one", async () => {
   })) {
     await fails(line.replace("?", "mail-wrokers"), code, hint);
   }
+  for (const group of ["audit2", "au"]) await out(`consume --limit 0 --group ${group}`);
   await fails("job counts printing", 0, /"printing" .*; the topic has audit, mail-workers\n$/);
   await fails("job cancel --all", 1, /has several groups, so name one: audit, mail-workers/);
 });
