@@ -50,16 +50,25 @@ function select(project: ProjectReflection, entry: Import): Selection {
   return { entry, main, others: sortedBy(others, ({ name }) => name) };
 }
 
-/** An inherited method is shown once: with the type that declares it, or else with the first that has it. */
+/**
+ * An inherited method is shown once: with the type that declares it, or else with the first that has it. If that type
+ * has it from a base that is shown too, the base gets it.
+ */
 function methodsToShow(types: readonly DeclarationReflection[]): Set<DeclarationReflection> {
   const methods = types.flatMap(membersOf).filter(isMethod);
   const byOrigin = new Map<string, DeclarationReflection>();
   for (const method of methods) {
-    if (!isInherited(method) || !byOrigin.has(originOf(method))) {
+    const first = byOrigin.get(originOf(method));
+    if (!isInherited(method) || first === undefined || isBaseOf(method.parent, first.parent)) {
       byOrigin.set(originOf(method), method);
     }
   }
   return new Set(byOrigin.values());
+}
+
+function isBaseOf(base: Reflection | undefined, type: Reflection | undefined): boolean {
+  const bases = type?.isDeclaration() === true ? (type.extendedTypes ?? []) : [];
+  return bases.some((each) => each.type === "reference" && each.reflection === base);
 }
 
 /** Options follow the first method that takes them, unless they have only a `signal`. */

@@ -110,7 +110,8 @@ export function valueOf(field: Field, usage: Usage): Json {
       return { type: "integer" };
     case "uint32":
     case "uint64":
-      if (field.isDelay === true) return { type: "integer", ...(range && { maximum: max }) };
+      // A delay without a range keeps its released type, and only its description allows negative numbers.
+      if (field.isDelay === true && max !== undefined) return { type: "integer", maximum: max };
       return usage === "body" && range === undefined ? ref("WholeNumber") : { ...WHOLE, ...range };
     case "enum":
       return { enum: words };

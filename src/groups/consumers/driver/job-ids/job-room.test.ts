@@ -25,7 +25,10 @@ test("a deleted topic gives its share of the ids back", () =>
   withRig(async (rig) => {
     await rig.failOver(FEW_IDS);
     await fill(rig, "orders");
-    await assert.rejects(fill(rig, "other"), { details: { limit: "job_ids" } });
+    await assert.rejects(fill(rig, "other"), {
+      details: { limit: "job_ids" },
+      message: /memory-limit/,
+    });
     await rig.deleteTopic("orders");
     rig.clock.advance(1_000);
     await rig.work({ topic: "other" });
