@@ -44,7 +44,8 @@ export const FEATURE_LEVELS: readonly FeatureLevel[] = [
   },
   {
     features: "the features of release 0.9.0",
-    costOfWaiting: "a leader change moves redriven jobs to the end of their queue",
+    costOfWaiting:
+      "a leader change moves redriven jobs to the end of their queue, and reports postponed jobs that had failed as retrying",
     releases: ["0.9.0"],
   },
 ];
@@ -137,3 +138,6 @@ export const QUOTAS_LEVEL = 8;
 
 /** The feature level at which worker groups store the place of each redrive in their queue. */
 export const REDRIVE_MARKS_LEVEL = 9;
+
+/** The feature level at which a lane stores that its first job was postponed after it had failed. */
+export const POSTPONEMENTS_LEVEL = 9;

@@ -13,6 +13,7 @@
  * 7 cancelled replaces u8 · ranges
  * 8 hidden   key · cancelled to
  * 9 marks    count · (letter ranges · partition count · end offset…)…
+ * 10 postponed key
  * ranges   count · (from · length)…
  * run      count · (offset − the offset before it)…, for the leased records after `from`
  * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
@@ -28,6 +29,8 @@
  * is cleared. The item needs the feature level `CANCEL_LEVEL`.
  *
  * A hidden item follows the item of the lane with that key. It needs the feature level `BULK_CANCEL_LEVEL`.
+ *
+ * A postponed item follows the item of the lane with that key. It needs the feature level `POSTPONEMENTS_LEVEL`.
  *
  * A marks item belongs to the preceding group item, which has no marks without it. It needs `REDRIVE_MARKS_LEVEL`.
  *
@@ -79,6 +82,7 @@ const ITEM = {
   cancelled: 7,
   hidden: 8,
   marks: 9,
+  postponed: 10,
 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
 const FLAGS_KNOWN = 127;
@@ -109,7 +113,8 @@ export function laneBytesMax(lane: LaneValue): number {
       ? 2 + Math.min(leasedTo - from, 8 * count, 8 * baseLimits.runRecordsMax)
       : 0;
   const leaseBytes = lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length);
-  const bytes = 92 + runBytes + leaseBytes + (cancelledTo > from ? 17 : 0);
+  const itemBytes = (cancelledTo > from ? 17 : 0) + (lane.wasPostponed === true ? 9 : 0);
+  const bytes = 92 + runBytes + leaseBytes + itemBytes;
   if (error === "") return bytes;
   const textBytes = ERROR_APART.length + Math.min(3 * error.length, baseLimits.laneErrorBytesMax);
   return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
@@ -220,6 +225,11 @@ export class StateWriter {
     fields.u8(ITEM.hidden);
     fields.varint(lane.key);
     fields.varint(cancelledTo);
+  }
+
+  postponed(key: number): void {
+    this.#fields.u8(ITEM.postponed);
+    this.#fields.varint(key);
   }
 
   closed(key: number): void {
@@ -343,6 +353,10 @@ export function replay(
       const lane = source.lanes.get(fields.varint());
       if (lane === undefined) throw fields.malformed("hides the records of a missing lane");
       source.lanes.set(lane.key, { ...lane, cancelledTo: fields.varint() });
+    } else if (item === ITEM.postponed && source !== undefined) {
+      const lane = source.lanes.get(fields.varint());
+      if (lane === undefined) throw fields.malformed("postpones a missing lane");
+      source.lanes.set(lane.key, { ...lane, wasPostponed: true });
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
     } else if (item === ITEM.cancelled && source !== undefined) {

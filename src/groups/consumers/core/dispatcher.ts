@@ -1,4 +1,11 @@
-import { assert, limitError, type ProglogError, Shares } from "#base";
+import {
+  assert,
+  limitError,
+  POSTPONEMENTS_LEVEL,
+  type ProglogError,
+  REDRIVE_MARKS_LEVEL,
+  Shares,
+} from "#base";
 import type { ConsumerOrder } from "#base";
 import { setCancelled } from "./cancel.ts";
 import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
@@ -6,6 +13,7 @@ import {
   countSkipped,
   dropLane,
   isOpen,
+  isPostponed,
   keepOffset,
   lowestOf,
   openLane,
@@ -35,8 +43,7 @@ export interface Moment {
   readonly skippedMs?: number | undefined;
   /** See `Clock.isManual`. */
   readonly isManual?: boolean | undefined;
-  /** See `Context.storesMarks`. */
-  readonly storesMarks?: boolean | undefined;
+  readonly featureLevel?: number | undefined;
 }
 
 export interface StateRecord {
@@ -114,7 +121,7 @@ export class Dispatcher {
     for (const byTopic of this.#groups.values()) yield* byTopic.values();
   }
 
-  begin({ nowMs, wallMs, offset, skippedMs = 0, isManual = false, storesMarks }: Moment): void {
+  begin({ nowMs, wallMs, offset, skippedMs = 0, isManual = false, featureLevel }: Moment): void {
     const skipMs = skippedMs - this.#skippedMs;
     const elapsedMs = (isManual ? 0 : nowMs) + skippedMs;
     const passedMs = elapsedMs - this.context.elapsedMs;
@@ -124,7 +131,7 @@ export class Dispatcher {
     this.context.wallMs = Math.floor(wallMs);
     this.context.elapsedMs = elapsedMs;
     this.context.hasManualClock = isManual;
-    this.context.storesMarks = storesMarks === true;
+    this.context.featureLevel = featureLevel ?? 0;
     this.context.serial = offset + 1;
     this.#skippedMs = skippedMs;
     if (skipMs !== 0) this.#skip(skipMs);
@@ -361,7 +368,7 @@ export class Dispatcher {
     for (const group of changes.groups) {
       if (group.isDeleted) continue;
       writer.group(group);
-      if (this.context.storesMarks) writer.marks(group.marks);
+      if (this.context.featureLevel >= REDRIVE_MARKS_LEVEL) writer.marks(group.marks);
     }
     for (const [source, { isCleared, lanes, cancelled }] of changes.sources) {
       if (source.group.isDeleted) continue;
@@ -373,6 +380,7 @@ export class Dispatcher {
         lane.changedBytes = 0;
         if (isOpen(lane)) writer.lane(lane, lane.error && ERROR_APART);
         else writer.closed(lane.key);
+        if (isOpen(lane) && storesPostponement(lane)) writer.postponed(lane.key);
         if (isOpen(lane) && this.#hasNewError(lane)) errors.push(storedErrorOf(lane));
       }
     }
@@ -423,11 +431,18 @@ export class Dispatcher {
   }
 }
 
+/** A new leader assumes that a lane with a delay was postponed, unless it has failures. */
+function storesPostponement(lane: Lane): boolean {
+  if (lane.failures + lane.expiredProbes === 0 || !isPostponed(lane)) return false;
+  return lane.source.group.context.mayStore(POSTPONEMENTS_LEVEL);
+}
+
 function storedErrorOf(lane: Lane): StoredError {
   const { source, from: offset } = lane;
   const writer = new StateWriter();
   writer.source(source.group.id, source, false);
   writer.lane(lane);
+  if (storesPostponement(lane)) writer.postponed(lane.key);
   return { source, offset, record: writer.finish(), policies: writer.policies() };
 }
 
@@ -475,6 +490,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   lane.expiries = value.expiries;
   lane.expiredProbes = value.expiredProbes;
   lane.notBeforeMs = shifted(value.notBeforeMs, shiftMs);
+  lane.wasPostponed = value.wasPostponed ?? false;
   lane.error = value.error;
   lane.isDoomed = value.isDoomed;
   for (const offset of value.leasedLater ?? []) keepOffset(lane, offset);

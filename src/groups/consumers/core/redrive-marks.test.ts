@@ -91,7 +91,7 @@ for (const order of ["key", "partition", "none"] as const) {
 
 test("below the feature level, marks are not stored, and a new leader starts again", () => {
   const queue = new Queue("none");
-  queue.storesMarks = false;
+  queue.featureLevel = 8;
   queue.begin();
   queue.add(1).redrive(0).add(1).redrive(1).add(1);
   assert.equal(queue.drain(2), "r0 L0");

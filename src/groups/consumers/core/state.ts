@@ -90,10 +90,6 @@ export class Lane implements LaneValue {
   progressAtMs = 0;
   /** The JSON text that the handler last reported for each leased record, by offset. See `progress.ts`. */
   progress: Map<number, string> | undefined = undefined;
-  /**
-   * Whether the latest result for the lane's first record postponed the record rather than failing it. This flag is
-   * lost in a leader change. The new leader assumes that a waiting record was postponed if the record has no failures.
-   */
   wasPostponed = false;
   /**
    * The offset at which the scanner resumes its search for this lane's records. The offsets of the lane's earlier
@@ -431,8 +427,9 @@ export class Context {
   elapsedMs = 0;
   /** See `Clock.isManual`. */
   hasManualClock = false;
-  /** Whether the log has reached `REDRIVE_MARKS_LEVEL`. */
-  storesMarks = false;
+  featureLevel = 0;
+  /** The feature level that would let the log store the state that is only in memory, or 0 if there is no such state. */
+  wantedLevel = 0;
   /** The serial number of the next entry: the offset of its state record, plus one. */
   serial = 1;
   changes: Changes = new Changes();
@@ -455,6 +452,13 @@ export class Context {
 
   constructor(laneLimits: LaneLimits = LANE_LIMITS) {
     this.limits = laneLimits;
+  }
+
+  /** Whether the log can store state that needs this feature level. If not, this raises `wantedLevel`. */
+  mayStore(level: number): boolean {
+    if (this.featureLevel >= level) return true;
+    this.wantedLevel = Math.max(this.wantedLevel, level);
+    return false;
   }
 
   /**

@@ -151,6 +151,11 @@ export interface LaneValue {
   readonly expiredProbes: number;
   /** The earliest time of the next attempt, in ms since 1970. */
   readonly notBeforeMs: number;
+  /**
+   * Whether the latest result postponed the record rather than failing it. It is stored only if the record has also
+   * failed, and needs the feature level `POSTPONEMENTS_LEVEL`.
+   */
+  readonly wasPostponed?: boolean;
   readonly error: string;
   /** Whether the record is waiting to be dead-lettered. */
   readonly isDoomed: boolean;

@@ -15,11 +15,11 @@ import {
   within,
 } from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
-import { failureOf } from "#server/service";
 import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
 import { lettersOf } from "./dead-topics.ts";
+import { tryLevel } from "./optional-levels.ts";
 import { countLetters, partitionsOf } from "./progress.ts";
 import { attempt } from "./round.ts";
 
@@ -93,13 +93,8 @@ export function markEnds({ deps }: ActiveGroups, group: Group): void {
   );
 }
 
-/**
- * Raises the log to `REDRIVE_MARKS_LEVEL` if the group has dead letters and the cluster allows it. A redrive also works
- * below that level, so a failure to rise is ignored.
- */
+/** Tries to raise the log to `REDRIVE_MARKS_LEVEL` if the group has dead letters. */
 export async function allowMarks({ deps: { topics } }: ActiveGroups, group: Group): Promise<void> {
-  if ((topics.featureLevel ?? Infinity) >= REDRIVE_MARKS_LEVEL) return;
   if (!lettersOf(topics, group)?.stableOffset) return;
-  if (topics.levelRejection?.(REDRIVE_MARKS_LEVEL) !== undefined) return;
-  await topics.requireLevel?.(REDRIVE_MARKS_LEVEL, "a redrive").catch(failureOf);
+  await tryLevel(topics, REDRIVE_MARKS_LEVEL, "a redrive");
 }

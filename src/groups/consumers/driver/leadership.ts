@@ -18,6 +18,7 @@ import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
+import { UnstoredState } from "./optional-levels.ts";
 import { StateRewriter } from "./rewriter.ts";
 import { attempt, Backlog, ConsumerRound } from "./round.ts";
 import type { StateLog } from "./state-log.ts";
@@ -53,6 +54,7 @@ export class Leadership {
   readonly jobs: Jobs;
   readonly #options: LeadershipOptions;
   readonly #rewriter: StateRewriter;
+  readonly #unstored: UnstoredState;
   readonly #reporter: Reporter;
   readonly #backlog = new Backlog();
   readonly #commands = new RoundRobinQueue<Command>();
@@ -79,6 +81,9 @@ export class Leadership {
     this.#options = options;
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new StateRewriter(core, log, deps);
+    this.#unstored = new UnstoredState(core, deps.topics, this.#rewriter, () =>
+      this.#requestRound(),
+    );
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.shares);
     const indexes = new LetterIndexes();
     const progress = { ends: new GroupEndings(this, indexes), cache: this.groups.cache };
@@ -274,6 +279,7 @@ export class Leadership {
     } else {
       settle();
     }
+    this.#unstored.check();
     this.#runReads();
   }
 

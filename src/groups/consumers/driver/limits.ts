@@ -37,6 +37,8 @@ export const quantumEntryBytes: number = 16 * KiB;
 export const stepsPerCall = 16;
 /** The interval at which a server with active groups checks for deleted topics and added partitions. */
 export const consumerSweepMs = 1_000;
+/** The pause between two attempts to reach a feature level that the groups can do without. */
+export const levelRetryMs = 30_000;
 /** An open transaction is reported to workers once it has blocked their group this long. Most end much sooner. */
 export const transactionWaitMsMin = 10_000;
 /**

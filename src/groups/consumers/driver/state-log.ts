@@ -5,7 +5,6 @@ import {
   encodeBatch,
   isInternalName,
   ProglogError,
-  REDRIVE_MARKS_LEVEL,
 } from "#base";
 import type { AppendedBatch, RecordHeader, RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
@@ -80,7 +79,7 @@ export class StateLog {
       skippedMs: clock.skippedMs?.(),
       isManual: clock.isManual,
       // Entries commit in order, so an uncommitted level is enough.
-      storesMarks: (topics.featureLevel ?? Infinity) >= REDRIVE_MARKS_LEVEL,
+      featureLevel: topics.featureLevel ?? Infinity,
     });
   }
 

@@ -1,0 +1,44 @@
+/** Groups work below some feature levels too, but then keep a part of their state only in memory. */
+import type { Dispatcher } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
+import type { Topics } from "#server/service";
+import * as limits from "./limits.ts";
+import type { StateRewriter } from "./rewriter.ts";
+
+/** Raises the log to the level if the cluster allows it. A failure is ignored. */
+export async function tryLevel(topics: Topics, level: number, reason: string): Promise<void> {
+  if ((topics.featureLevel ?? Infinity) >= level) return;
+  if (topics.levelRejection?.(level) !== undefined) return;
+  await topics.requireLevel?.(level, reason).catch(failureOf);
+}
+
+/** Stores the state that is waiting for `Context.wantedLevel`, for example after `proglog cluster finalize`. */
+export class UnstoredState {
+  readonly #context: Dispatcher["context"];
+  readonly #topics: Topics;
+  readonly #rewriter: StateRewriter;
+  readonly #requestRound: () => void;
+  #riseAtMs = 0;
+
+  constructor(core: Dispatcher, topics: Topics, rewriter: StateRewriter, requestRound: () => void) {
+    this.#context = core.context;
+    this.#topics = topics;
+    this.#rewriter = rewriter;
+    this.#requestRound = requestRound;
+  }
+
+  /** Call it after each round. A rise needs a response from every server, so no worker waits for it. */
+  check(): void {
+    const context = this.#context;
+    const { wantedLevel, featureLevel, nowMs } = context;
+    // A running rewrite may have begun below the level.
+    if (wantedLevel === 0 || this.#rewriter.isRunning) return;
+    if (featureLevel >= wantedLevel) {
+      context.wantedLevel = 0;
+      void this.#rewriter.start();
+    } else if (nowMs >= this.#riseAtMs) {
+      this.#riseAtMs = nowMs + limits.levelRetryMs;
+      void tryLevel(this.#topics, wantedLevel, "the state of a job").then(this.#requestRound);
+    }
+  }
+}
