@@ -135,6 +135,7 @@ export function withoutCancelled(records: SourceRecords, { cancelled }: Source):
   return {
     lowest: records.lowest,
     end: records.end,
+    isCompacted: records.isCompacted,
     recordAt: (offset, purpose) =>
       cancelled.has(offset) ? { kind: "gone" } : records.recordAt(offset, purpose),
     keysAt: (offset, purpose) => {

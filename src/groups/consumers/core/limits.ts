@@ -58,6 +58,8 @@ export const backoffJitterRatio = 0.2;
  */
 export const ownJitterLanesMax = 2_048;
 export const sharedJitterOffsets = 64;
+/** After a worker was told to abort a handler, its lease lasts this much longer, so that the handler can stop. */
+export const abortGraceMs = 1_000;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 

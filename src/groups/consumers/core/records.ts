@@ -42,6 +42,8 @@ export interface SourceRecords {
   readonly lowest: number;
   /** The offset after the last record that the group is to handle. */
   readonly end: number;
+  /** Whether a record can turn into a gap. */
+  readonly isCompacted?: boolean | undefined;
   /** A range that includes `offset`, which must be at least `lowest` and below `end`. */
   keysAt(offset: number, purpose: Purpose): KeyRange | undefined;
   recordAt(offset: number, purpose: Purpose): Found | undefined;

@@ -6,7 +6,7 @@ import { endLease, extendLease } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { setProgress } from "./progress.ts";
-import { releaseIdsBelow } from "./running-ids.ts";
+import { blocksIds, releaseIdsBelow } from "./running-ids.ts";
 import type { Group, Lane, LaneLease } from "./state.ts";
 import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
@@ -64,6 +64,7 @@ export function applyResult(
   if (offset > lane.from) finish(lane, offset, "done");
   if (outcome === "extend") {
     releaseIdsBelow(lane, offset);
+    if (blocksIds(lane)) return abortHandler(lane);
     extendLease(lane, lease);
     if (result.progress) setProgress(lane, result.progressOffset ?? offset, result.progress);
   } else if (outcome === "done" && !isUnfinished) {
@@ -113,6 +114,13 @@ export function restartLease(group: Group, text: string, fromMs: number): void {
   const lane = token?.source.lanes.get(token.key);
   if (lane?.lease === undefined || lane.lease.serial !== token?.serial) return;
   group.context.timers.set(lane, fromMs + lane.lease.grant.leaseMs);
+}
+
+/** The worker aborts a handler whose extension is rejected. The lease then expires, which frees its job ids. */
+function abortHandler(lane: Lane): Verdict {
+  const { timers, nowMs } = lane.source.group.context;
+  timers.set(lane, nowMs + limits.abortGraceMs);
+  return ENDED;
 }
 
 function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {

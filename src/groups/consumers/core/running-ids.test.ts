@@ -168,6 +168,48 @@ test("if a new leader cannot read a leased record, only jobs without an id start
   assert.equal(offsetsOf(fixture.lease()), "1 2");
 });
 
+test("handlers whose records are gone are aborted once a job waits for their ids", () => {
+  const fixture = withJobs("abc");
+  const running = fixture.lease({ leaseMs: 60_000 });
+  const extendAll = () => running.map((lease) => fixture.report(lease, "extend").rejection);
+  fixture.records.lowest = 2;
+  fixture.failOver();
+  add(fixture.records, "-");
+  fixture.report(fixture.lease()[0] as Offered);
+  assert.deepEqual(extendAll(), [undefined, undefined, undefined]);
+  add(fixture.records, "ac");
+  assert.equal(offsetsOf(fixture.lease()), "");
+  assert.deepEqual(extendAll(), ["ended", "ended", undefined]);
+  assert.equal(offsetsOf(fixture.lease()), "");
+  fixture.pass(limits.abortGraceMs);
+  assert.equal(offsetsOf(fixture.lease()), "4");
+});
+
+test("a run continues if it has passed its deleted record, and still holds the other ids", () => {
+  const fixture = withJobs("ab", "key", 7);
+  const [run] = fixture.lease({ runRecords: 9 }) as [Offered];
+  fixture.records.lowest = 1;
+  fixture.failOver();
+  add(fixture.records, "ab");
+  assert.equal(offsetsOf(fixture.lease()), "");
+  assert.equal(fixture.report(run, "extend", 1).rejection, undefined);
+  assert.equal(offsetsOf(fixture.lease()), "2");
+});
+
+for (const isCompacted of [false, true]) {
+  test(`a gap in a restored run hides an id only after compaction (${isCompacted})`, () => {
+    const fixture = new Fixture("partition", 2);
+    fixture.records.isCompacted = isCompacted;
+    add(fixture.records, "a");
+    fixture.records.addGap(1);
+    add(fixture.records, "b");
+    assert.equal(offsetsOf(fixture.lease({ runRecords: 9 })), "0,2");
+    fixture.failOver();
+    add(fixture.partitions[1], "c");
+    assert.equal(offsetsOf(fixture.lease()), isCompacted ? "" : "0");
+  });
+}
+
 test("a new leader waits for the read of a leased record, and repeats a failed one", (t) => {
   const fixture = new Fixture("key", 2);
   add(fixture.records, "a");

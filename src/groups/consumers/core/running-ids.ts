@@ -3,12 +3,14 @@
  * record has a held id waits in that id's queue.
  *
  * Nothing is stored. A new leader reads the records of its restored leases before it leases another job with an id.
+ * If such a record no longer exists, its handler is aborted as soon as a job waits for it.
  */
 import { hashBytes, JOB_ID_HEADER } from "#base";
 import type { LeasedRecord } from "#base";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
 import { makeReady } from "./ready.ts";
+import { holeAt } from "./records.ts";
 import type { Budget, SourceRecords } from "./records.ts";
 import type { Group, HeldId, IdTurns, Lane, RunningIds, Source } from "./state.ts";
 
@@ -57,8 +59,8 @@ export function takeId(
 export function takeIdInRun(lane: Lane, record: LeasedRecord): boolean {
   const id = idOf(record);
   if (id === undefined) return true;
-  const { restored, turns } = lane.source.group.ids;
-  if (restored.size > 0 || turns.has(id)) return false;
+  const { ids } = lane.source.group;
+  if (!knowsAll(ids) || ids.turns.has(id)) return false;
   hold(lane, record.offset, id);
   return true;
 }
@@ -66,10 +68,16 @@ export function takeIdInRun(lane: Lane, record: LeasedRecord): boolean {
 /** Frees the ids of the lane's records below `to`, whose handlers have returned. */
 export function releaseIdsBelow(lane: Lane, to: number): void {
   const { heldIds, source } = lane;
+  const { ids } = source.group;
+  if (ids.gone.size > 0 && (ids.gone.get(lane) ?? to) < to) {
+    ids.gone.delete(lane);
+    ids.restored.set(lane, to);
+    source.group.wake();
+  }
   if (heldIds === undefined) return;
   while ((heldIds[0]?.offset ?? to) < to) {
     const { turns } = heldIds.shift() as HeldId;
-    if (--turns.holders === 0) wakeNext(source.group.ids, turns);
+    if (--turns.holders === 0) wakeNext(ids, turns);
   }
   if (heldIds.length === 0) lane.heldIds = undefined;
 }
@@ -77,8 +85,8 @@ export function releaseIdsBelow(lane: Lane, to: number): void {
 /** Frees the lane's ids and its reservation. Call it whenever a lane without a lease changes or stops being ready. */
 export function releaseIds(lane: Lane): void {
   const { ids } = lane.source.group;
-  if (ids.restored.size > 0 && ids.restored.delete(lane)) unblockIfKnown(ids);
-  releaseIdsBelow(lane, Infinity);
+  if (!knowsAll(ids) && (ids.restored.delete(lane) || ids.gone.delete(lane))) unblockIfKnown(ids);
+  if (lane.heldIds !== undefined) releaseIdsBelow(lane, Infinity);
   const turns = ids.reserved.size === 0 ? undefined : ids.reserved.get(lane);
   if (turns === undefined) return;
   ids.reserved.delete(lane);
@@ -86,8 +94,14 @@ export function releaseIds(lane: Lane): void {
 }
 
 /** The restored lease whose unknown id is keeping other jobs waiting, if there is one. */
-export function blockerOfIds({ ids: { blocked, restored } }: Group): Lane | undefined {
-  return blocked.first && restored.keys().next().value;
+export function blockerOfIds({ ids: { blocked, restored, gone } }: Group): Lane | undefined {
+  return blocked.first && (gone.keys().next().value ?? restored.keys().next().value);
+}
+
+/** Whether jobs are waiting for the lane's lease, because they could have the id of a record that is gone. */
+export function blocksIds(lane: Lane): boolean {
+  const { blocked, gone } = lane.source.group.ids;
+  return blocked.first !== undefined && gone.has(lane);
 }
 
 /** Tries again to read the restored leases that are blocking other jobs. */
@@ -126,8 +140,12 @@ function wakeNext(ids: RunningIds, turns: IdTurns): void {
   wake(lane);
 }
 
-function unblockIfKnown({ restored, blocked }: RunningIds): void {
-  while (restored.size === 0 && blocked.first !== undefined) wake(blocked.first);
+function knowsAll({ restored, gone }: RunningIds): boolean {
+  return restored.size + gone.size === 0;
+}
+
+function unblockIfKnown(ids: RunningIds): void {
+  while (knowsAll(ids) && ids.blocked.first !== undefined) wake(ids.blocked.first);
 }
 
 function readRestored(
@@ -135,8 +153,8 @@ function readRestored(
   recordsOf: RecordsOf,
   budget: Budget,
 ): "known" | "unknown" | "reading" {
-  const { restored } = ids;
-  if (restored.size === 0) return "known";
+  const { restored, gone } = ids;
+  if (knowsAll(ids)) return "known";
   for (const [lane, from] of restored) {
     const { group } = lane.source;
     const records = recordsOf(lane.source);
@@ -148,15 +166,22 @@ function readRestored(
       }
       const found = records.recordAt(offset, "front");
       if (found === undefined) return "reading";
-      if (found.kind === "unreadable") group.wakeAt(group.context.nowMs + limits.unreadableRetryMs);
-      if (found.kind !== "record") return "unknown";
+      if (found.kind === "unreadable") {
+        group.wakeAt(group.context.nowMs + limits.unreadableRetryMs);
+        return "unknown";
+      }
+      if (found.kind === "gone") {
+        if (records.isCompacted !== true && holeAt(records, offset, "front").isGap) continue;
+        gone.set(lane, offset);
+        break;
+      }
       const id = idOf(found.record);
       if (id !== undefined) hold(lane, offset, id);
     }
     restored.delete(lane);
   }
   unblockIfKnown(ids);
-  return "known";
+  return gone.size === 0 ? "known" : "unknown";
 }
 
 function queueOf(turns: IdTurns, rank: number): List<Lane> {
@@ -168,10 +193,7 @@ function wake(lane: Lane): void {
   lane.source.group.wake();
 }
 
-/**
- * The offsets from `start` on that the lane's worker may be handling. With `order: "partition"`, they include gaps,
- * which cannot be told from records that compaction has removed since.
- */
+/** The offsets from `start` on that the lane's worker may be handling. With `order: "partition"`, they include gaps. */
 function* leasedOffsets(lane: Lane, start: number): Generator<number, void> {
   const { lease, source } = lane;
   if (lease === undefined) return;

@@ -185,6 +185,8 @@ export class RunningIds {
   readonly reserved: Map<Lane, IdTurns> = new Map();
   /** The restored leases whose ids are not all known, each with the next offset to read. */
   readonly restored: Map<Lane, number> = new Map();
+  /** The restored leases with a record that no longer exists, each with that record's offset. */
+  readonly gone: Map<Lane, number> = new Map();
   /** The lanes that wait because the record of a restored lease is gone or unreadable, and could have any id. */
   readonly blocked: List<Lane> = new List();
 }

@@ -51,6 +51,10 @@ export class PartitionRecords implements SourceRecords {
     return this.log.stableOffset;
   }
 
+  get isCompacted(): boolean | undefined {
+    return this.log.isCompacted;
+  }
+
   /** Returns the error of a recent failed read, if that read covered records that the group has yet to finish. */
   problemOf(source: Source): ProglogError | undefined {
     if (this.#failures.size === 0) return undefined;

@@ -33,6 +33,7 @@ export class ArrayRecords implements SourceRecords {
   /** The offsets that never had a record, as opposed to erased ones. */
   readonly gaps: Set<number> = new Set<number>();
   lowest = 0;
+  isCompacted = false;
   rangeRecords = 100;
   isInMemory: () => boolean = () => true;
 

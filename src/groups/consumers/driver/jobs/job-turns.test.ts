@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JOB_ID_HEADER, REDRIVE_MARKS_LEVEL } from "#base";
+import { abortGraceMs } from "../../core/limits.ts";
 import { CALLER, listAll } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
@@ -79,6 +80,19 @@ test("a new leader reports that jobs wait for a running job whose record is gone
     assert.deepEqual([leases, waits?.map(({ reason }) => reason)], [[], ["unknown-job-id"]]);
     await rig.report(resultOf(running));
     assert.deepEqual([offsetsOf(await rig.lease(WAITING)), rig.summary.waits], [[1], undefined]);
+  }));
+
+test("a new leader aborts that job when its worker extends the lease", () =>
+  withRig(async (rig) => {
+    await rig.produce([withId("a")]);
+    const running = await rig.leaseOne({ ...WAITING, settings: { leaseMs: 600_000 } });
+    await rig.replica.retention.removeBefore({ topic: KEY.topic, partition: 0 }, 1);
+    await rig.failOver();
+    await rig.produce([withId("b")]);
+    assert.deepEqual(await rig.lease(), []);
+    assert.deepEqual(await rig.report(resultOf(running, "extend")), ["LEASE_LOST"]);
+    await rig.pass(abortGraceMs);
+    assert.deepEqual(offsetsOf(await rig.lease()), [1]);
   }));
 
 test("retryJob makes a postponed job due, and leaves a queued one alone", () =>
