@@ -130,7 +130,7 @@ export const JOB_IDS_LEVEL = 8;
 /** The feature level at which worker groups can store cancelled jobs. */
 export const CANCEL_LEVEL = 8;
 
-/** The feature level at which a lane can store that its waiting jobs are cancelled, without a range for each. */
+/** The feature level at which a group stores more cancelled ranges, and a lane can do without them. */
 export const BULK_CANCEL_LEVEL = 9;
 
 /** Allows the internal topic that stores client quotas. */

@@ -10,7 +10,7 @@ import type { Offered } from "./choose-leases.ts";
 import { countJobs } from "./job-states.ts";
 import type { JobFacts } from "./job-states.ts";
 import { hasFinished, lowestOf } from "./lanes.ts";
-import { laneOffsetsMax } from "./limits.ts";
+import { groupLanesMax, laneOffsetsMax } from "./limits.ts";
 import { NO_KEY } from "./records.ts";
 import { applyResult } from "./results.ts";
 import type { Source } from "./state.ts";
@@ -83,13 +83,13 @@ class Queue extends Fixture {
     return ran.sort((a, b) => a - b);
   }
 
-  step(task: BulkCancel, steps = 32_768, mayHideRecords = true): CancelStop {
+  step(task: BulkCancel, steps = 32_768): CancelStop {
     const { cancelledRanges } = this.core.context;
     const taken = this.hasNoRanges ? cancelledRanges.max : 0;
     cancelledRanges.add("", taken);
     const allGroups = () => this.core.all();
     const recordsOf = this.visible;
-    const stop = task.step({ ...this.facts, steps, mayHideRecords, allGroups, recordsOf });
+    const stop = task.step({ ...this.facts, steps, allGroups, recordsOf });
     cancelledRanges.add("", -taken);
     assert.ok(this.commit().record.length < 2 ** 20, "an entry fits into a record");
     return stop;
@@ -230,13 +230,18 @@ test("beyond the limit on ranges, jobs behind retrying ones need the level, and 
   queue.records.rangeRecords = 1_000;
   queue.records.keys = offsetsTo(2 * keys).map((offset) => offset >> 1);
   for (const lease of queue.takeAll()) queue.end(lease, lease.from, "fail");
+  queue.featureLevel = 8;
   queue.commit();
   const task = new BulkCancel(queue.source, "waiting", 2 * keys);
   let stop: CancelStop;
-  do stop = queue.step(task, undefined, false);
+  do stop = queue.step(task);
   while (stop === "paused");
   assert.deepEqual([stop, task.count, queue.source.outcomes.unknownBelow], ["level", 9_900, 0]);
+  queue.featureLevel = 9;
+  queue.hasNoRanges = true;
+  queue.commit();
   while (queue.step(task) !== "done");
+  queue.hasNoRanges = false;
   assert.equal(task.count, keys);
   makeRoomToCancel(queue.source, 3 * keys, []);
   queue.records.keys.push(keys - 1);
@@ -245,4 +250,18 @@ test("beyond the limit on ranges, jobs behind retrying ones need the level, and 
   assert.deepEqual(queue.counts, { waiting: 1, delayed: 0, active: 0, retrying: keys });
   assert.equal(queue.cancelAll("retrying"), keys);
   assert.deepEqual(queue.drain(), [2 * keys]);
+});
+
+test("a group has a range for the job behind each of its lanes, so no outcome becomes unknown", () => {
+  const queue = new Queue("key");
+  queue.records.rangeRecords = 1_000;
+  queue.records.keys = offsetsTo(2 * groupLanesMax).map((offset) => offset >> 1);
+  for (const lease of queue.takeAll()) queue.end(lease, lease.from, "fail");
+  assert.equal(queue.cancelAll("waiting"), groupLanesMax);
+  queue.lowest = queue.log.length;
+  for (const _ of queue.core.rewrite()) assert.ok(queue.commit().record.length < 2 ** 20);
+  queue.commit();
+  queue.failOver();
+  const { cancelled, outcomes } = queue.source;
+  assert.deepEqual([cancelled?.ranges.length, outcomes.unknownBelow], [groupLanesMax, 0]);
 });

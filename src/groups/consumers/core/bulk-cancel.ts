@@ -8,6 +8,7 @@
  * stays in that lane, `LaneValue.cancelledTo` hides it from the scanner. The unread records exceed the limit instead,
  * until the last step makes room for their range.
  */
+import { BULK_CANCEL_LEVEL } from "#base";
 import type { GroupRange } from "#base";
 import {
   addCancelled,
@@ -32,11 +33,9 @@ import type { Group, Lane, Source } from "./state.ts";
 export interface CancelStep extends JobFacts, Budget {
   recordsOf(source: Source): SourceRecords;
   allGroups(): Iterable<Group>;
-  /** Whether the log's feature level allows `LaneValue.cancelledTo`. */
-  readonly mayHideRecords: boolean;
 }
 
-/** Why a step has ended. `paused` needs another entry, `level` needs `mayHideRecords`, and a number is an offset to read. */
+/** Why a step has ended. `paused` needs another entry, `level` needs `BULK_CANCEL_LEVEL`, and a number is an offset to read. */
 export type CancelStop = "done" | "paused" | "level" | number;
 
 interface Queued {
@@ -77,7 +76,7 @@ export class BulkCancel {
       .sort(byOffset);
   }
 
-  /** Call it while the entry has capacity. */
+  /** Call it while `Changes.hasCapacityToCancel` is true. */
   step(step: CancelStep): CancelStop {
     if (this.#state !== "waiting") return this.#cancelHeads(step);
     const { group, lanes } = this.source;
@@ -101,7 +100,7 @@ export class BulkCancel {
     return this.#heads.length === 0 ? "done" : "paused";
   }
 
-  /** Returns false, and cancels nothing, if it needs `mayHideRecords`. */
+  /** Returns false, and cancels nothing, if it needs `BULK_CANCEL_LEVEL`. */
   #cancelUnread(step: CancelStep): boolean {
     const { source } = this;
     const { group, lanes } = source;
@@ -111,7 +110,7 @@ export class BulkCancel {
     const added = ranges.filter((range) => !adjoinsCancelled(source, range)).length;
     this.#exceedsLimit = added > 0 && !makeRoomForRange(group, step.allGroups(), added - 1);
     const hasKeys = (): boolean => [...lanes.keys()].some((key) => key >= 0);
-    if (this.#exceedsLimit && !step.mayHideRecords && hasKeys()) return false;
+    if (this.#exceedsLimit && !mayHideRecords(source) && hasKeys()) return false;
     this.count += step.countRecords(source, ranges);
     for (const range of ranges) addCancelled(source, range);
     source.cursor = this.#end;
@@ -128,11 +127,11 @@ export class BulkCancel {
     for (const lane of lanes.values()) {
       const hasKey = group.order === "key" && lane.key >= 0;
       if (!hasKey || Math.max(lane.from, lane.cancelledTo) >= end) continue;
-      if (!changes.hasCapacity) return "paused";
+      if (!changes.hasCapacityToCancel) return "paused";
       lane.cancelledTo = end;
       changes.lane(lane);
     }
-    if (!changes.hasCapacity) return "paused";
+    if (!changes.hasCapacityToCancel) return "paused";
     forgetOlderHalf(this.source, end);
     return "done";
   }
@@ -163,7 +162,7 @@ export class BulkCancel {
   #cancelQueued(step: CancelStep): CancelStop {
     const { source } = this;
     const { changes } = source.group.context;
-    while (step.steps > 0 && changes.hasCapacity) {
+    while (step.steps > 0 && changes.hasCapacityToCancel) {
       const records = step.recordsOf(source);
       const behind = furthestBehind(source);
       const scanFrom = behind?.scanFrom ?? Infinity;
@@ -194,7 +193,7 @@ export class BulkCancel {
   #dropMissing(records: SourceRecords, step: CancelStep): CancelStop {
     const { behind, cursor, group } = this.source;
     for (const lane of behind) {
-      if (!group.context.changes.hasCapacity) return "paused";
+      if (!group.context.changes.hasCapacityToCancel) return "paused";
       if (lane.scanFrom >= cursor) scanFor(lane, records, step);
     }
     return "done";
@@ -240,7 +239,7 @@ export class BulkCancel {
       for (let offset = range.from; offset < range.to; offset++) {
         const { lane } = queued[taken] as Queued;
         const removal = removals.get(lane) ?? { from: offset, to: 0, count: 0, unlistedTo: 0 };
-        if (!isListed && !step.mayHideRecords && keepsHead(lane, removal)) break runs;
+        if (!isListed && !mayHideRecords(source) && keepsHead(lane, removal)) break runs;
         removals.set(lane, removal);
         removal.to = offset + 1;
         removal.count += 1;
@@ -252,6 +251,11 @@ export class BulkCancel {
     this.count += taken;
     return { taken, needsLevel: taken < fitting };
   }
+}
+
+/** Whether the log's feature level allows `LaneValue.cancelledTo`. */
+function mayHideRecords({ group }: Source): boolean {
+  return group.context.featureLevel >= BULK_CANCEL_LEVEL;
 }
 
 function byOffset(one: Queued, other: Queued): number {

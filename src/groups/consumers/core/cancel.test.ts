@@ -1,9 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { cancel, makeRoomToCancel, setCancelled, withoutCancelled } from "./cancel.ts";
+import {
+  cancel,
+  makeRoomForRange,
+  makeRoomToCancel,
+  setCancelled,
+  withoutCancelled,
+} from "./cancel.ts";
 import { replay } from "./codec.ts";
 import { Dispatcher } from "./dispatcher.ts";
-import { groupCancelledRangesMax } from "./limits.ts";
+import {
+  cancelledRangesBytesMax,
+  groupCancelledRangesMax,
+  legacyCancelledRangesMax,
+  stateBytesMax,
+  stateEntryBytes,
+} from "./limits.ts";
 import { OffsetSet } from "./offset-set.ts";
 import { Fixture } from "./testing/fixture.ts";
 import type { StoredGroups } from "./values.ts";
@@ -34,7 +46,7 @@ test("at the limit, only passed ranges are forgotten, and only changes are store
     );
     return record.length;
   };
-  const length = groupCancelledRangesMax - 1;
+  const length = legacyCancelledRangesMax - 1;
   setCancelled(
     source,
     Array.from({ length }, (_, at) => ({ from: 2 * at, to: 2 * at + 1 })),
@@ -138,4 +150,22 @@ test("a range is not forgotten while an earlier record is unfinished", () => {
   core.context.cancelledRanges.add("", core.context.cancelledRanges.max - 1);
   assert.throws(() => makeRoomToCancel(source, 9, core.all()), { code: "RESOURCE_EXHAUSTED" });
   assert.ok(source.cancelled?.has(1));
+});
+
+test("passed ranges are forgotten only in an entry that has room for the others", () => {
+  const fixture = new Fixture("key");
+  const [source = assert.fail()] = fixture.group.partitions;
+  const length = groupCancelledRangesMax;
+  setCancelled(
+    source,
+    Array.from({ length }, (_, at) => ({ from: 2 * at, to: 2 * at + 1 })),
+  );
+  source.cursor = 8;
+  const { changes } = fixture.core.context;
+  const largestEntry = stateEntryBytes - cancelledRangesBytesMax - 1;
+  changes.bytes = stateEntryBytes - 1;
+  assert.equal(makeRoomForRange(fixture.group, [], 0), false);
+  changes.bytes = largestEntry;
+  assert.ok(changes.hasCapacityToCancel && makeRoomForRange(fixture.group, [], 0));
+  assert.ok(changes.bytes <= stateBytesMax);
 });

@@ -2,8 +2,9 @@
  * Cancels records for one group. A cancelled record leaves its lane at once. From then on, `withoutCancelled` shows its
  * offset as a gap, like those of compaction, so cursors, scans and runs need no special case.
  */
-import { limitError } from "#base";
+import { BULK_CANCEL_LEVEL, limitError } from "#base";
 import type { GroupRange } from "#base";
+import { RANGE_BYTES_MAX } from "./codec.ts";
 import { finish, lowestOf, requeue } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { OffsetSet } from "./offset-set.ts";
@@ -89,25 +90,36 @@ export function adjoinsCancelled({ cancelled }: Source, { from, to }: GroupRange
 export function makeRoomForRange(group: Group, groups: Iterable<Group>, spare: number): boolean {
   const { context, owner } = group;
   const hasShare = (): boolean => context.cancelledRanges.admits(owner, 1 + spare);
-  const hasRoom = (): boolean =>
-    hasShare() && rangesOf(group) + spare < limits.groupCancelledRangesMax;
+  const rangesMax =
+    context.featureLevel >= BULK_CANCEL_LEVEL
+      ? limits.groupCancelledRangesMax
+      : limits.legacyCancelledRangesMax;
+  const hasRoom = (): boolean => hasShare() && rangesOf(group) + spare < rangesMax;
   if (hasRoom()) return true;
   forgetPassed(group);
   for (const other of groups) {
-    if (hasShare() || !context.changes.hasCapacity) break;
+    if (hasShare()) break;
     if (other.owner === owner) forgetPassed(other);
   }
   return hasRoom();
+}
+
+/** Whether cancelling all jobs in the group's lanes could take more ranges than are allowed below `BULK_CANCEL_LEVEL`. */
+export function mayNeedManyRanges(group: Group): boolean {
+  const pending = group.sources.reduce((sum, source) => sum + source.pending, 0);
+  return rangesOf(group) + pending + limits.spareCancelledRanges >= limits.legacyCancelledRangesMax;
 }
 
 function rangesOf({ sources }: Group): number {
   return sources.reduce((sum, { cancelled }) => sum + (cancelled?.ranges.length ?? 0), 0);
 }
 
-/** Forgets the older half of the ranges that the group will not read again. */
-function forgetPassed({ sources }: Group): void {
+/** Forgets the older half of the ranges that the group will not read again, if the entry has room for the others. */
+function forgetPassed({ sources, context: { changes } }: Group): void {
   for (const source of sources) {
     if (source.cancelled === undefined) continue;
+    const bytes = RANGE_BYTES_MAX * source.cancelled.ranges.length;
+    if (changes.bytes + changes.attachedBytes + bytes > limits.stateBytesMax) continue;
     forgetOlderHalf(source, Math.min(source.cursor, lowestOf(source)));
   }
 }

@@ -81,6 +81,8 @@ export const rateRoundingMs = 0.000_1;
  * value leaves room for one change below the record size limit.
  */
 export const stateEntryBytes: number = 768 * KiB;
+/** The size up to which a change that knows its own size may fill an entry. */
+export const stateBytesMax: number = 928 * KiB;
 /** A full rewrite of the group state is spread over several log entries, and uses this many bytes of each. */
 export const rewriteStepBytes: number = 128 * KiB;
 /** The work budget of one group per event loop turn. Looking at one record is one step. */
@@ -104,13 +106,14 @@ export const delaySampleMax = 1_024;
  */
 export const discardedRangesMax = 64;
 /**
- * The maximum number of offset ranges of cancelled records, per group and in total. Those of one group must fit into
- * the part of a record that `stateEntryBytes` leaves free.
+ * The maximum number of offset ranges of cancelled records, per group and in total. A group has room for a range behind
+ * each of its lanes. Below `BULK_CANCEL_LEVEL` it has fewer, because release 0.8.0 could not store more in one record.
  */
-export const groupCancelledRangesMax = 10_000;
+export const groupCancelledRangesMax = 25_000;
+export const legacyCancelledRangesMax = 10_000;
 export const allCancelledRangesMax = 200_000;
 /** The most that the ranges of one group add to an entry, when some are forgotten and the others are stored again. */
-export const cancelledRangesBytesMax: number = 160 * KiB;
+export const cancelledRangesBytesMax: number = 400 * KiB;
 /** A bulk cancellation of scattered records leaves this many ranges free, so that single jobs can still be cancelled. */
 export const spareCancelledRanges = 100;
 /** A bulk cancellation sorts this many of the lanes' offsets at a time. */

@@ -344,6 +344,13 @@ export class Changes {
     return this.bytes + this.attachedBytes < limits.stateEntryBytes;
   }
 
+  /** Whether the entry has room to cancel records, which can store all of a group's ranges again. */
+  get hasCapacityToCancel(): boolean {
+    return (
+      this.bytes + this.attachedBytes < limits.stateEntryBytes - limits.cancelledRangesBytesMax
+    );
+  }
+
   /**
    * Marks the group, and its progress in every partition, to be stored in the next entry. Unchanged partitions are
    * included, because a rewrite of the state topic deletes all older state records. Any progress that was not stored

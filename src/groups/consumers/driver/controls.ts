@@ -19,7 +19,7 @@ import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/servi
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
 import { lettersOf } from "./dead-topics.ts";
-import { tryLevel } from "./optional-levels.ts";
+import { tryLevel } from "./levels.ts";
 import { countLetters, partitionsOf } from "./progress.ts";
 import { attempt } from "./round.ts";
 

@@ -18,7 +18,7 @@ import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
-import { UnstoredState } from "./optional-levels.ts";
+import { UnstoredState } from "./levels.ts";
 import { StateRewriter } from "./rewriter.ts";
 import { attempt, Backlog, ConsumerRound } from "./round.ts";
 import type { StateLog } from "./state-log.ts";

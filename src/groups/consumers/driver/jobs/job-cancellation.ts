@@ -4,7 +4,7 @@
  */
 import { BULK_CANCEL_LEVEL, CANCEL_LEVEL, ProglogError, throwIfAborted } from "#base";
 import type { CancellableState } from "#base";
-import { BulkCancel } from "#groups/consumers/core";
+import { BulkCancel, mayNeedManyRanges } from "#groups/consumers/core";
 import type { CancelStep, CancelStop, Group, Source } from "#groups/consumers/core";
 import { failureOf, rejectionOf } from "#server/service";
 import type { ConsumerKey } from "#server/service";
@@ -13,6 +13,7 @@ import { lettersOf } from "../dead-topics.ts";
 import { cancelDelayed } from "../delays/cancel-all.ts";
 import { logOf } from "../gone-heads.ts";
 import { chunkBytesMax, fetchAttemptsMax } from "../limits.ts";
+import { requireLevel, tryLevel } from "../levels.ts";
 import { partitionsOf } from "../progress.ts";
 import { check } from "./job-changes.ts";
 import type { JobChanger } from "./job-changes.ts";
@@ -21,6 +22,8 @@ import type { JobHost } from "./job-host.ts";
 import { keepsChanging } from "./job-lookup.ts";
 import * as limits from "./limits.ts";
 import { readChunk } from "./read-chunk.ts";
+
+const MANY_RANGES = "many scattered cancellations";
 
 /** Where the topic's partitions, dead letters, redriven letters and pending records ended when the call arrived. */
 interface Ends {
@@ -96,7 +99,9 @@ export class JobCancellation {
     const { group, partitions, redrive } = ends;
     const { epoch, dead } = group;
     if (state !== "waiting" && group.laneCount === 0) return;
-    await this.#requireLevel(CANCEL_LEVEL, "a cancelled job");
+    const { topics } = this.#host.groups.deps;
+    await requireLevel(topics, CANCEL_LEVEL, "a cancelled job");
+    if (mayNeedManyRanges(group)) await tryLevel(topics, BULK_CANCEL_LEVEL, MANY_RANGES);
     let tasks: BulkCancel[] | undefined;
     const isCurrent = ({ source }: BulkCancel): boolean =>
       // After a reset, the jobs that are waiting are not those that the caller meant.
@@ -117,7 +122,7 @@ export class JobCancellation {
     for (let misses = 0, lastRead = -1; tasks?.length !== 0;) {
       const { count, missing, needsLevel } = await this.#command(group, advance);
       this.#count += count;
-      if (needsLevel) await this.#requireLevel(BULK_CANCEL_LEVEL, "many scattered cancellations");
+      if (needsLevel) await requireLevel(topics, BULK_CANCEL_LEVEL, MANY_RANGES);
       misses = count === 0 && missing?.offset === lastRead ? misses + 1 : 0;
       lastRead = missing?.offset ?? -1;
       if (misses === fetchAttemptsMax) throw keepsChanging();
@@ -128,18 +133,19 @@ export class JobCancellation {
   /** Every source gets its first step before any is read, so that workers stop receiving its unread jobs early. */
   #step(tasks: readonly BulkCancel[]): Progress {
     const { groups } = this.#host;
-    const { core, deps } = groups;
+    const { core } = groups;
     const step: CancelStep = {
       ...factsOf(groups),
       steps: limits.cancelStepsPerEntry,
       recordsOf: (source) => groups.use(source.group).records.of(source),
       allGroups: () => core.all(),
-      mayHideRecords: (deps.topics.featureLevel ?? Infinity) >= BULK_CANCEL_LEVEL,
     };
     const progress: Progress = { count: 0, unfinished: [], needsLevel: false };
     for (const task of tasks) {
       const { source, count } = task;
-      const stop: CancelStop = core.context.changes.hasCapacity ? task.step(step) : "paused";
+      const stop: CancelStop = core.context.changes.hasCapacityToCancel
+        ? task.step(step)
+        : "paused";
       progress.count += task.count - count;
       progress.needsLevel ||= stop === "level";
       if (stop !== "done") progress.unfinished.push(task);
@@ -160,12 +166,6 @@ export class JobCancellation {
       offset = (await readChunk(cache, log, offset, options))?.to ?? Infinity;
       if (offset >= source.cursor) return;
     }
-  }
-
-  async #requireLevel(level: number, reason: string): Promise<void> {
-    const { topics } = this.#host.groups.deps;
-    // Entries commit in order, so an uncommitted level is enough.
-    if ((topics.featureLevel ?? Infinity) < level) await topics.requireLevel?.(level, reason);
   }
 
   #command<T>(group: Group, change: () => T): Promise<T> {

@@ -8,6 +8,7 @@ import type { Group, Lane } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
 import { allowControls, allowMarks, findGroup, redriveLetter } from "../controls.ts";
 import { jobLookupPassesMax } from "../limits.ts";
+import { requireLevel } from "../levels.ts";
 import { attempt } from "../round.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobView, keepsChanging } from "./job-lookup.ts";
@@ -63,11 +64,7 @@ export class JobChanges {
     check(caller, "group");
     findGroup(groups, key);
     if (!isCancellable(await this.#find(call))) return false;
-    const { topics } = groups.deps;
-    // Entries commit in order, so an uncommitted level is enough.
-    if ((topics.featureLevel ?? Infinity) < CANCEL_LEVEL) {
-      await topics.requireLevel?.(CANCEL_LEVEL, "a cancelled job");
-    }
+    await requireLevel(groups.deps.topics, CANCEL_LEVEL, "a cancelled job");
     return this.#change(call, (finding, { owner }) => {
       if (!isCancellable(finding) || finding.place === undefined) return false;
       const { source, offset, lane } = finding.place;
@@ -159,7 +156,7 @@ export class JobChanges {
     const runSome = (): (boolean | Read | ProglogError)[] =>
       queue
         .slice(0, Math.min(queue.length, limits.changesPerEntryMax))
-        .flatMap(({ run }) => (context.changes.hasCapacity ? [attempt(run)] : []));
+        .flatMap(({ run }) => (context.changes.hasCapacityToCancel ? [attempt(run)] : []));
     this.#queues.set(owner, queue);
     try {
       while (queue.length > 0) {

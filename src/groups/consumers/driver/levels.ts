@@ -1,15 +1,19 @@
-/** Groups work below some feature levels too, but then keep a part of their state only in memory. */
+/** Raises the log's feature level for the groups. Below some levels they work too, but keep some state only in memory. */
 import type { Dispatcher } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
 import type { StateRewriter } from "./rewriter.ts";
 
+export async function requireLevel(topics: Topics, level: number, reason: string): Promise<void> {
+  // Entries commit in order, so an uncommitted level is enough.
+  if ((topics.featureLevel ?? Infinity) < level) await topics.requireLevel?.(level, reason);
+}
+
 /** Raises the log to the level if the cluster allows it. A failure is ignored. */
 export async function tryLevel(topics: Topics, level: number, reason: string): Promise<void> {
-  if ((topics.featureLevel ?? Infinity) >= level) return;
   if (topics.levelRejection?.(level) !== undefined) return;
-  await topics.requireLevel?.(level, reason).catch(failureOf);
+  await requireLevel(topics, level, reason).catch(failureOf);
 }
 
 /** Stores the state that is waiting for `Context.wantedLevel`, for example after `proglog cluster finalize`. */
