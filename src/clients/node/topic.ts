@@ -358,7 +358,8 @@ export class Topic extends TopicJobs {
    * @example
    * ```ts
    * import { json } from "proglog";
-   *    *
+   * import { z } from "zod";
+   *
    * const orders = client.topic("orders").typed(json(z.object({ item: z.string() })));
    * await orders.produce({ item: "a book" }, { key: "ada" });
    * ```
