@@ -1,9 +1,10 @@
 /**
- * # threads: starts worker threads, and schedules libuv's thread pool
+ * # threads: starts worker threads, schedules libuv's thread pool, and reads CPU time
  *
  * All worker threads are started through this module, which prevents them from running the host application's loaders
  * and preload scripts again. It is separate from `base` because it needs Node, and `base` must also run in browsers.
  */
+export { cpuWaitMs, processCpuMs } from "./cpu-time.ts";
 export { grantLeases, requestLeases } from "./io-leases.ts";
 export {
   acquireThread,

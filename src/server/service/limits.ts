@@ -138,8 +138,8 @@ export const recordRunBytesMax: number = 16 * KiB;
 /** When listing topics, the number of permission checks per event loop turn. */
 export const topicChecksPerTurn = 256;
 /**
- * How many requests are started or answered in one event loop turn, and for how long. The time matters until V8 has
- * optimized the code. The count is needed too, because much of a request's work follows in promise callbacks.
+ * How many requests are started or answered in one event loop turn, and for how much CPU time. The time matters until V8
+ * has optimized the code. The count is needed too, because much of a request's work follows in promise callbacks.
  */
 export const shortStepsPerTurn = 100;
 export const shortStepsMsPerTurn = 5;

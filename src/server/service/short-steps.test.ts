@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TurnCounter } from "../../../test/support/turn-counter.ts";
 import * as limits from "./limits.ts";
@@ -35,17 +36,28 @@ test("a burst of steps is spread over turns in its order, and another client doe
   assert.ok(steps.tryTake(), "the budget is free again");
 });
 
-test("slow steps end a turn early, but each turn runs one", async (t) => {
-  let nowMs = 0;
-  t.mock.method(performance, "now", () => nowMs);
+/** Runs four steps that each take the given times, and returns the most that have run in one turn. */
+async function mostPerTurn(t: TestContext, wallMs: number, cpuMs: number): Promise<number> {
   using counter = new TurnCounter();
+  t.mock.method(performance, "now", () => counter.total * wallMs);
+  t.mock.method(process, "cpuUsage", () => ({ user: 1_000 * counter.total * cpuMs, system: 0 }));
   const steps = new ShortSteps();
-  for (let step = 0; step < 4; step++) {
-    run(steps, "", () => {
-      counter.count();
-      nowMs += limits.shortStepsMsPerTurn + 1;
-    });
-  }
+  for (let step = 0; step < 4; step++) run(steps, "", () => counter.count());
   for (let turn = 0; turn < 5; turn++) await nextTurn();
-  assert.deepEqual([counter.total, counter.busiest], [4, 1]);
+  assert.equal(counter.total, 4);
+  return counter.busiest;
+}
+
+const SLOW_MS = limits.shortStepsMsPerTurn + 1;
+
+test("slow steps end a turn early, but each turn runs one", async (t) => {
+  assert.equal(await mostPerTurn(t, SLOW_MS, SLOW_MS), 1);
+});
+
+test("waiting for a CPU does not end a turn", async (t) => {
+  assert.equal(await mostPerTurn(t, 10 * SLOW_MS, 0.1), 4);
+});
+
+test("the CPU time of other threads does not end a turn", async (t) => {
+  assert.equal(await mostPerTurn(t, 0.1, SLOW_MS), 4);
 });

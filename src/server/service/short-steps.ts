@@ -1,18 +1,27 @@
 import { RoundRobinQueue } from "#base";
 import type { Sharer } from "#base";
+import { processCpuMs } from "#threads";
 import * as limits from "./limits.ts";
+
+/** Reading the CPU time is a system call, so turns that begin within this time share one reading. */
+const CPU_SAMPLE_MS = 1;
 
 /**
  * Limits the short steps of requests, such as starting one or writing its response, per event loop turn. Node handles
  * all readable sockets in one turn, and one commit can complete a thousand requests. Each step is cheap, but together
  * they would delay Raft's heartbeats.
  *
+ * The budget is CPU time. Time spent waiting for a CPU must not count: a starved server would then take only one or two
+ * steps per turn, and spend its little CPU time on the overhead of turns and of small commits.
+ *
  * A connection or call has at most one waiting step, so their limits bound the queue.
  */
 export class ShortSteps {
   readonly #waiting = new RoundRobinQueue<() => void>();
   #takenInTurn = 0;
-  #firstTakenAtMs = 0;
+  /** When the budget began, by the wall clock and in CPU time. */
+  #beganAtMs = -Infinity;
+  #beganAtCpuMs = 0;
   #willEndTurn = false;
 
   /** Returns true if a step may run now. Otherwise, pass the step to `defer`. No step overtakes a deferred one. */
@@ -35,9 +44,15 @@ export class ShortSteps {
 
   #take(): boolean {
     const nowMs = performance.now();
-    if (this.#takenInTurn === 0) this.#firstTakenAtMs = nowMs;
-    if (nowMs - this.#firstTakenAtMs > limits.shortStepsMsPerTurn) return false;
-    return this.#takenInTurn++ < limits.shortStepsPerTurn;
+    if (this.#takenInTurn === 0 && nowMs - this.#beganAtMs > CPU_SAMPLE_MS) {
+      this.#beganAtMs = nowMs;
+      this.#beganAtCpuMs = processCpuMs();
+    }
+    // The process's CPU time includes other threads, so the wall clock can be the lower estimate.
+    const isSpent =
+      nowMs - this.#beganAtMs > limits.shortStepsMsPerTurn &&
+      processCpuMs() - this.#beganAtCpuMs > limits.shortStepsMsPerTurn;
+    return !isSpent && this.#takenInTurn++ < limits.shortStepsPerTurn;
   }
 
   /** Spends the rest of this turn's budget on deferred steps. */

@@ -1,6 +1,7 @@
 /** What the commit window remembers between bursts, and when it forgets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "#base";
 import type { Clock } from "#base";
 import * as limits from "../limits.ts";
 import type { RoundPart } from "./commit-window.ts";
@@ -242,4 +243,25 @@ test("where a round trip costs little, a disk that has become slow unnoticed get
   leader.path = { bytesPerSecond: 5 * MB, latencyMs: 2 };
   leader.append(SMALL_BYTES);
   assert.equal(leader.flow.budget.bytes, limits.commitWindowBytesInitial);
+});
+
+test("in real time, a late commit shrinks the window unless the event loop was busy without a CPU", (t) => {
+  let nowMs = 0;
+  let times = { active: 0, cpuMs: 0 };
+  t.mock.method(performance, "now", () => nowMs);
+  t.mock.method(performance, "eventLoopUtilization", () => times);
+  t.mock.method(process, "cpuUsage", () => ({ user: 1_000 * times.cpuMs, system: 0 }));
+  const idle = { active: 10, cpuMs: 10 };
+  const working = { active: 450, cpuMs: 450 };
+  const starved = { active: 450, cpuMs: 20 };
+  const windows = [idle, working, starved].map((after) => {
+    const { window } = new FlowControl({ clock: systemClock } as FlowControlDeps);
+    times = { active: 0, cpuMs: 0 };
+    window.sent(1, MB, MB, nowMs);
+    times = after;
+    window.committed(1, (nowMs += 500));
+    return window.bytesMax;
+  });
+  const { commitWindowBytesMin: least, commitWindowBytesInitial: initial } = limits;
+  assert.deepEqual(windows, [least, least, initial]);
 });

@@ -92,6 +92,22 @@ test("one slow fsync of a small write changes nothing", () => {
   assert.equal(commit(MB, 54), MB / 2);
 });
 
+test("a commit that is late because the leader has waited for a CPU leaves the initial window", () => {
+  const windows = [0, 150, 250, 400].map((waitedMs) => {
+    let cpuWaitMs = 7_000;
+    const window = new CommitWindow(() => cpuWaitMs);
+    window.sent(1, 200, 200, 0);
+    window.committed(1, 1);
+    window.sent(2, 2 * MB, 2 * MB, 100);
+    cpuWaitMs += waitedMs;
+    window.advance(599);
+    window.committed(2, 599);
+    return window.bytesMax;
+  });
+  const { commitWindowBytesMin: least, commitWindowBytesInitial: initial } = limits;
+  assert.deepEqual(windows, [least, least, initial, initial]);
+});
+
 test("a round that is sent just before a slow one commits does not open the window", () => {
   const window = new CommitWindow();
   window.sent(1, MB, MB, 0);

@@ -27,6 +27,8 @@ interface Flight {
    * measured rate, which would be huge if one fsync covered several rounds and their commits arrived together.
    */
   readonly sendingMs: number;
+  /** The reading of `cpuWaitMs` when the round was sent. Small rounds do not shrink the window, so they take none. */
+  readonly cpuWaitAtMs: number;
 }
 
 /** The highest rate that commits have shown since the last sign of a slower disk or link. */
@@ -50,6 +52,9 @@ interface Proof {
  * A commit within the target latency shows only a lower bound for the rate, and a small one shows almost nothing. So
  * the window remembers the rate that it has proved, until a commit is late or `commitProofMs` have passed.
  *
+ * A leader that waits for a CPU commits late, however small its rounds are. That is no sign of a slower disk or link, so
+ * the window then keeps its initial size. A smaller one would only waste the scarce CPU time on more rounds.
+ *
  * The base latency can change while the log is too busy to measure it. So the window occasionally closes until all data
  * is committed, and the leader then appends a no-op entry as a *probe*, like BBR's ProbeRTT. Data follows a
  * probe immediately, and may share its fsync. That spoils the sample, so the next probe is then committed alone.
@@ -70,6 +75,12 @@ export class CommitWindow {
   /** The index of a probe that must be committed before more data is sent. */
   #loneProbeIndex: number | undefined;
   #proof: Proof | undefined;
+  readonly #cpuWaitMs: () => number;
+
+  /** `cpuWaitMs` is a counter of the time for which the leader has waited for a CPU. */
+  constructor(cpuWaitMs: () => number = () => 0) {
+    this.#cpuWaitMs = cpuWaitMs;
+  }
 
   get bytesMax(): number {
     return this.#bytesMax;
@@ -131,6 +142,7 @@ export class CommitWindow {
       totalBytes: this.#bytes,
       busySinceMs: this.#busySinceMs,
       sendingMs: nowMs - this.#sendingSinceMs,
+      cpuWaitAtMs: this.#bytes > limits.smallAppendBytesMax ? this.#cpuWaitMs() : Infinity,
     });
     // Control entries never stop, so a probe cannot wait until they are committed too. It then gives no sample.
     if (this.#bytes > limits.smallAppendBytesMax && !this.isProbeDue) return;
@@ -221,7 +233,8 @@ export class CommitWindow {
     this.#bytesMax = Math.min(this.#bytesMax, bytes);
   }
 
-  #adapt({ totalBytes: bytes, sentAtMs, busySinceMs, sendingMs }: Flight, nowMs: number): void {
+  #adapt(flight: Flight, nowMs: number): void {
+    const { totalBytes: bytes, sentAtMs, busySinceMs, sendingMs } = flight;
     const latencyMs = nowMs - sentAtMs;
     const isSmall = bytes <= limits.smallAppendBytesMax;
     const targetMs = this.#targetMs;
@@ -236,7 +249,9 @@ export class CommitWindow {
       confirmedBytes,
       limits.raftInflightBytesMax,
     );
-    const keptBytes = isLate ? 0 : this.#keptBytes;
+    let keptBytes = isLate ? 0 : this.#keptBytes;
+    const isStarved = isLate && 2 * (this.#cpuWaitMs() - flight.cpuWaitAtMs) > latencyMs;
+    if (isStarved) keptBytes = limits.commitWindowBytesInitial;
     this.#bytesMax = Math.max(measuredBytes, keptBytes, limits.commitWindowBytesMin);
     this.#prove(measuredBytes / targetMs, nowMs);
   }

@@ -1,4 +1,6 @@
+import { systemClock } from "#base";
 import type { Clock } from "#base";
+import { cpuWaitMs } from "#threads";
 import type { Consensus } from "../consensus/consensus.ts";
 import * as limits from "../limits.ts";
 import { CommitWindow } from "./commit-window.ts";
@@ -11,11 +13,13 @@ export interface FlowControlDeps {
 
 /** Decides how much data may leave the leader's fair queue: what fits into the commit window and a joiner's pace. */
 export class FlowControl {
-  readonly window: CommitWindow = new CommitWindow();
+  readonly window: CommitWindow;
   readonly #deps: FlowControlDeps;
 
   constructor(deps: FlowControlDeps) {
     this.#deps = deps;
+    // A simulated latency cannot be compared with the real wait for a CPU.
+    this.window = new CommitWindow(deps.clock === systemClock ? cpuWaitMs : undefined);
   }
 
   get windowBytes(): number {
