@@ -393,7 +393,7 @@ function startServices(startup: Startup, { data, security }: Storage, cluster: C
   stops.started(() => registry[Symbol.asyncDispose]());
   const tails = new Tails(topics, {
     observer,
-    decoded: (log, access) => registry.decoded(log, access),
+    decoded: (log, access, sender) => registry.decoded(log, access, sender),
   });
   cluster.readiness.onDismissal((error) => tails.dismiss(error));
   const clock = systemClock;

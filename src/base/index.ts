@@ -74,7 +74,13 @@ export { located, readable, type ValueReader } from "./records/record-methods.ts
 export * from "./http/registry-responses.ts";
 export * from "./servers.ts";
 export { FairQueue } from "./sharing/fair-queue.ts";
-export { nameAt, principalOf, UNNAMED_SENDER, withPrincipal } from "./sharing/sender.ts";
+export {
+  isSameClient,
+  nameAt,
+  principalOf,
+  UNNAMED_SENDER,
+  withPrincipal,
+} from "./sharing/sender.ts";
 export type { Sender, Sharer } from "./sharing/sender.ts";
 export { heldEntries } from "./sharing/held-entries.ts";
 export { shareRatio, Shares, usedRatio, withReserves } from "./sharing/shares.ts";

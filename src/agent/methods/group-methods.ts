@@ -39,8 +39,9 @@ export function groupMethods(
     },
     ListGroups: (request, access) => admin.list(request, access),
     ListReaders: (request, access) => admin.readers(request, access),
-    DescribeGroup: (request, access) => admin.ask("describe", request, access),
-    ResetGroup: (request, access) => admin.ask("reset", request, access),
+    DescribeGroup: (request, access, _signal, sender) =>
+      admin.ask("describe", request, access, sender),
+    ResetGroup: (request, access, _signal, sender) => admin.ask("reset", request, access, sender),
     DeleteGroup: (request, access) => admin.ask("delete", request, access),
     RedriveGroup: (request, access) => admin.ask("redrive", request, access),
     SkipRecord: (request, access) => admin.ask("skip", request, access),

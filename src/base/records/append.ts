@@ -1,6 +1,7 @@
 import type { ProglogError } from "../errors.ts";
 import type { RecordInput } from "../field-types.ts";
 import type { Span } from "../observer.ts";
+import type { Sharer } from "../sharing/sender.ts";
 import type { TopicPartition } from "../topic.ts";
 import type { RecordHeader } from "./batch.ts";
 
@@ -139,12 +140,12 @@ export interface RecordValidator {
    * Validates every record in the batch, which may use any compression codec. Rejects with `INVALID_ARGUMENT` at the
    * first invalid record, or with `RESOURCE_EXHAUSTED` if validating a record is too costly.
    */
-  checkBatch(topic: string, batch: Uint8Array, subject: string): Promise<void>;
+  checkBatch(topic: string, batch: Uint8Array, sender: Sharer): Promise<void>;
   /** Like `checkBatch`, but returns the error for each rejected record, keyed by its position. */
   checkRecords(
     topic: string,
     records: readonly RecordInput[],
-    subject: string,
+    sender: Sharer,
   ): Promise<ReadonlyMap<number, ProglogError>>;
 }
 

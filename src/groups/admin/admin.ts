@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { GROUP_SORTS, isListSearch, PageSelector } from "#base";
-import type { GroupSummary, ProglogError, RetentionHold } from "#base";
+import { GROUP_SORTS, isListSearch, PageSelector, UNNAMED_SENDER, withPrincipal } from "#base";
+import type { GroupSummary, ProglogError, RetentionHold, Sender } from "#base";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { GroupService } from "#groups/kafka/driver";
 import { OPERATIONS } from "#server/service";
@@ -77,7 +77,7 @@ export class GroupAdmin {
 
   list(query: CommandRequest<"list">, access?: CallAccess): Promise<CommandResponse<"list">> {
     const { sort = "name", limit } = query;
-    return this.#withSources(access, async ({ all, damage, areCurrent }) => {
+    return this.#withSources(access, UNNAMED_SENDER, async ({ all, damage, areCurrent }) => {
       const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
       // One extra group shows whether there is another page.
       const page = new PageSelector<Listed>(query, count + 1);
@@ -124,7 +124,7 @@ export class GroupAdmin {
     { topics: names = [] }: CommandRequest<"readers">,
     access?: CallAccess,
   ): Promise<CommandResponse<"readers">> {
-    return this.#withSources(access, async ({ all, damage, areCurrent }) => {
+    return this.#withSources(access, UNNAMED_SENDER, async ({ all, damage, areCurrent }) => {
       const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
       const response = await listReaders(all, topics);
       if (!areCurrent()) throw notCoordinating();
@@ -147,11 +147,12 @@ export class GroupAdmin {
     command: Name,
     request: CommandRequest<Name>,
     access: CallAccess | undefined,
+    sender: Sender = UNNAMED_SENDER,
   ): Promise<CommandResponse<Name>> {
     const { group, topic }: { group: string; topic?: string | undefined } = request;
     if (topic) access?.check(topic);
     const checked = topic ? access?.forNamedTopics([topic]) : access;
-    return this.#withSources(checked, ({ all, damage, areCurrent }) => {
+    return this.#withSources(checked, sender, ({ all, damage, areCurrent }) => {
       if (!areCurrent()) throw notCoordinating();
       const source: GroupCommands | undefined = all.find((each) => each.has(group));
       if (source !== undefined) return source[command](request);
@@ -164,6 +165,7 @@ export class GroupAdmin {
 
   async #withSources<Result>(
     access: CallAccess | undefined,
+    client: Sender,
     work: (sources: Sources) => Promise<Result>,
   ): Promise<Result> {
     const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
@@ -175,8 +177,9 @@ export class GroupAdmin {
     const { table, damage } = await consumersOf(consumers);
     const reading = access?.withPermission(OPERATIONS.consume);
     const mayConsume = (topic: string): boolean => reading?.allows(topic) ?? !hasGate;
+    const sender = withPrincipal(client, access?.caller.subject ?? "");
     return kafka.use((groups) => {
-      const command = { topics, fence, access, mayConsume, searchEndMs };
+      const command = { topics, fence, access, sender, mayConsume, searchEndMs };
       const hasPort = kafka.running !== undefined;
       return work({
         all: [

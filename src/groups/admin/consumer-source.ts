@@ -208,7 +208,7 @@ export class ConsumerSource implements GroupSource {
   }
 
   async #laneKeysOf(groups: readonly ConsumerDescription[]): Promise<LaneKeys> {
-    const { mayConsume, access } = this.#command;
+    const { mayConsume, sender } = this.#command;
     const readable = groups.flatMap((group) =>
       group.lanes.flatMap((lane) => {
         const { partition, offset, redriven } = lane;
@@ -216,7 +216,7 @@ export class ConsumerSource implements GroupSource {
         return mayConsume(topic) ? { lane, topic, partition, offset } : [];
       }),
     );
-    const keys = await this.#table.keysAt(readable, access?.caller.subject ?? "");
+    const keys = await this.#table.keysAt(readable, sender);
     return new Map(readable.map(({ lane }, at) => [lane, keys[at] ?? undefined]));
   }
 

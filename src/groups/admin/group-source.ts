@@ -1,5 +1,5 @@
 /** The interface through which admin commands reach both native consumer groups and Kafka groups. */
-import type { ControlMethods, GroupKind, GroupSummary, TopicState } from "#base";
+import type { ControlMethods, GroupKind, GroupSummary, Sender, TopicState } from "#base";
 import type { CallAccess, Topics } from "#server/service";
 import * as limits from "./limits.ts";
 import type { RemovalFence } from "./removal-fence.ts";
@@ -31,6 +31,8 @@ export interface CommandContext {
    * only reads, and the follower that forwarded it has already authorized the operator.
    */
   readonly access: CallAccess | undefined;
+  /** The client whose shares and turns the command's reads use. */
+  readonly sender: Sender;
   /** Whether the client may read the topic's records. Permission to manage the topic's groups is not sufficient. */
   readonly mayConsume: (topic: string) => boolean;
   /** The deadline for timestamp searches, on the `performance.now()` clock. */

@@ -61,7 +61,7 @@ export function partitionsOf(
 async function offsetAt(
   log: PartitionReader,
   to: GroupPosition,
-  { access, searchEndMs: endMs }: CommandContext,
+  { sender, searchEndMs: endMs }: CommandContext,
   turns: Semaphore,
 ): Promise<number> {
   if (to === "start") return log.lowestOffset;
@@ -69,12 +69,7 @@ async function offsetAt(
   if (to instanceof Date) {
     // Capture the end first, so that the group does not skip records that are appended during the search.
     const end = log.stableOffset;
-    const search = {
-      sender: access?.caller.subject ?? "",
-      isolation: "committed",
-      endMs,
-      turns,
-    } as const;
+    const search = { sender, isolation: "committed", endMs, turns } as const;
     return (await firstAtTime(log, to.getTime(), search))?.offset ?? end;
   }
   const { topic, partition, lowestOffset: lowest, highWatermark: next } = log;

@@ -129,7 +129,7 @@ describe("the Backup call", () => {
     assert.deepEqual(await reader.cursorAt(3), CURSOR);
   });
 
-  test("a subject has two of the four slots, and an ended backup frees its slot", async (t) => {
+  test("a subject has two of the four slots and a reserve of one, and an ended backup frees its slot", async (t) => {
     const who = { subject: "" };
     await using server = await start({ backups: new Source(), gate: gateOf(who).gate });
     const readerOf = async (subject: string) => {
@@ -141,12 +141,15 @@ describe("the Backup call", () => {
       return reader;
     };
     const first = await readerOf("a");
+    const second = await readerOf("a");
     await readerOf("a");
     await assert.rejects(readerOf("a"), { code: "RESOURCE_EXHAUSTED", message: /per client/ });
     await readerOf("b");
     await readerOf("b");
     await assert.rejects(readerOf("c"), { code: "RESOURCE_EXHAUSTED", message: /at most 4/ });
     await assert.rejects(firstBytes(first.stream(1, 1)));
+    await assert.rejects(readerOf("c"), /at most 4/, "the reserve is released first");
+    await assert.rejects(firstBytes(second.stream(1, 1)));
     await readerOf("c");
   });
 

@@ -2,17 +2,18 @@ import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { decodeBackupRequest, encodeBackupResponse } from "#api/codecs";
 import type { BackupRequest, BackupResponse } from "#api/codecs";
 import {
+  isSameClient,
   limitError,
   oldestReleaseFor,
   onAbort,
   ProglogError,
   reported,
   SPARSE_LEVEL,
+  unlessAborted,
   unsupportedFormat,
   UsageBySubject,
-  unlessAborted,
 } from "#base";
-import type { Observer } from "#base";
+import type { Observer, Sender } from "#base";
 import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -29,8 +30,8 @@ export class BackupService {
   readonly #control: BackupControl;
   readonly #observer: Observer;
   readonly #statusOf: StatusOf;
-  readonly #running = new UsageBySubject();
-  readonly #ends = new Set<(error: unknown) => void>();
+  /** The senders of the running backups, by the function that ends each. */
+  readonly #running = new Map<(error: unknown) => void, Sender>();
   #stopped: ProglogError | undefined;
 
   constructor(control: BackupControl, observer: Observer) {
@@ -46,29 +47,26 @@ export class BackupService {
   /** Ends all backups. Their clients continue at another server. */
   stop(error: ProglogError): void {
     this.#stopped = error;
-    for (const end of this.#ends) end(error);
+    for (const end of this.#running.keys()) end(error);
   }
 
   async #serve(call: Call): Promise<void> {
-    const { subject, connection = "" } = senderOf(call);
-    // Backups are too few for a reserve. A principal's clients share its limit, and each anonymous client has its own.
-    const holder = subject || ` ${connection}`;
-    const rejection = this.#stopped ?? this.#rejectionOf(holder, subject);
+    const sender = senderOf(call);
+    const { subject } = sender;
+    const rejection = this.#stopped ?? this.#rejectionOf(sender);
     if (rejection !== undefined) {
       call.emit("error", this.#statusOf(rejection, call));
       return;
     }
     const ended = new AbortController();
     const end = (error?: unknown): void => {
-      if (!this.#ends.delete(end)) return;
-      this.#running.add(holder, -1);
+      if (!this.#running.delete(end)) return;
       ended.abort(new ProglogError("CANCELLED", "the call has ended"));
       if (call.cancelled) return;
       if (error === undefined) call.end();
       else call.emit("error", this.#statusOf(error, call));
     };
-    this.#ends.add(end);
-    this.#running.add(holder, 1);
+    this.#running.set(end, sender);
     onAbort(signalOf(call), () => end());
     // Log who starts a backup, as for admin changes, because a backup can read all records of all topics.
     this.#observer.log("info", "backup.started", { subject, peer: call.getPeer() });
@@ -85,10 +83,23 @@ export class BackupService {
     }
   }
 
-  #rejectionOf(holder: string, subject: string): ProglogError | undefined {
+  /**
+   * Backups are too few for the fractions of `Shares`. So a principal's reserve is one more backup, for a client that has
+   * none. As there, other principals are not charged for it.
+   */
+  #rejectionOf(sender: Sender): ProglogError | undefined {
     const { backupsMax, backupsPerSubjectMax } = limits;
-    const isOwn = this.#running.of(holder) >= backupsPerSubjectMax;
-    if (!isOwn && this.#running.total < backupsMax) return undefined;
+    const { subject } = sender;
+    const running = [...this.#running.values()];
+    const own = running.filter((each) => each.subject === subject);
+    const hasReserve = !own.some((each) => isSameClient(each, sender));
+    if (own.length === backupsPerSubjectMax && hasReserve) return undefined;
+    const isOwn = own.length >= backupsPerSubjectMax;
+    const counts = new UsageBySubject();
+    for (const each of running) {
+      if (counts.of(each.subject) < backupsPerSubjectMax) counts.add(each.subject, 1);
+    }
+    if (!isOwn && counts.total < backupsMax) return undefined;
     const limit = isOwn ? `${backupsPerSubjectMax} backups per client` : `${backupsMax} backups`;
     const message = `this server runs at most ${limit} at a time. Retry when one has finished`;
     return reported(this.#observer, limitError("backups", message), subject);

@@ -51,7 +51,7 @@ async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat
     if (call.cancelled) return;
     const { offset, maxRecords, maxBytes } = request;
     const options = { sender: senderOf(call), format, offset, maxRecords, maxBytes };
-    sink.follow(tails.viewFor(request.decode, access).follow(sink, options));
+    sink.follow(tails.viewFor(request.decode, access, options.sender).follow(sink, options));
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);
   }

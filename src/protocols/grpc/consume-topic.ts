@@ -26,10 +26,10 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
       sink.end();
       return;
     }
+    const sender = senderOf(call);
     const partitions = all
       .slice(0, endOffsets?.length)
-      .map((each) => (request.decode ? tails.decoded(each, access) : each));
-    const sender = senderOf(call);
+      .map((each) => (request.decode ? tails.decoded(each, access, sender) : each));
     const formatOf = (): typeof BATCHES => BATCHES;
     const options = { sender, partitions, offsets, endOffsets, resumed, maxRecords: 0, formatOf };
     sink.followTopic(new WholeTopicStream(tails, sink, options));

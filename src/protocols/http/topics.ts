@@ -35,7 +35,7 @@ export async function tailsIn(
 ): Promise<PartitionTails> {
   const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
   setPartitionsHeader(context, query, exchange);
-  return tails.viewFor(readFlag(query, "decode"), exchange.access);
+  return tails.viewFor(readFlag(query, "decode"), exchange.access, exchange.sender);
 }
 
 export function namesAllPartitions(query: Query): boolean {
@@ -57,7 +57,9 @@ export async function partitionsIn(
     withFields(readTopic(query), { partition: countMin - 1 }),
     exchange.signal,
   );
-  return readFlag(query, "decode") ? logs.map((log) => tails.decoded(log, exchange.access)) : logs;
+  return readFlag(query, "decode")
+    ? logs.map((log) => tails.decoded(log, exchange.access, exchange.sender))
+    : logs;
 }
 
 /**

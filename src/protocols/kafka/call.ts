@@ -214,7 +214,8 @@ export class KafkaCall {
 
   /** Identifies the client to the group coordinator. */
   get client(): GroupClient {
-    return { subject: this.subject, access: this.access() };
+    const { clientId, connection } = this.sender;
+    return { subject: this.subject, clientId, connection, access: this.access() };
   }
 
   /** Resolves once this server has applied every change that the cluster acknowledged before this request arrived. */

@@ -16,7 +16,7 @@ import * as limits from "./limits.ts";
 import { Payloads, SCHEMA_HEADERS } from "./payloads.ts";
 import type { RecordPart, SchemaName } from "./payloads.ts";
 import type { LoadedName, Problem, ReadJob, ReadResult } from "./thread/jobs.ts";
-import { checkedBytes, partyOf, problemText, Threads, TooCostly } from "./thread/threads.ts";
+import { checkedBytes, turnsOf, problemText, Threads, TooCostly } from "./thread/threads.ts";
 import type { Thread, Requester } from "./thread/threads.ts";
 
 /**
@@ -133,8 +133,8 @@ export class SchemaFormats implements AsyncDisposable {
     };
     if (codec === BATCH_CODEC.none) return check();
     const inflate = (): Promise<Uint8Array> =>
-      inflateWhole(block, baseLimits.largeBatchBytesMax, codec, requester.client);
-    return this.#inflated.run(() => inflate().then(check), partyOf(requester));
+      inflateWhole(block, baseLimits.largeBatchBytesMax, codec, requester.sender);
+    return this.#inflated.run(() => inflate().then(check), turnsOf(requester));
   }
 
   /**

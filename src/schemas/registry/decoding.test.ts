@@ -23,7 +23,7 @@ test("large batches are decoded one at a time, and the meter counts that one", a
       topic: "t",
       read: () => Promise.resolve([batches[at]]),
     } as unknown as PartitionReader;
-    return decoding.viewOf(log, () => "", `${client}`).read(0, 1);
+    return decoding.viewOf(log, () => "", { subject: `${client}` }).read(0, 1);
   });
   await until(() => ends.length >= 2);
   assert.equal(ends.length, 2, "the small batch does not wait");

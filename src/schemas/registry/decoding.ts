@@ -12,7 +12,7 @@ import {
   Semaphore,
   storedCrcOf,
 } from "#base";
-import type { RecordCursor } from "#base";
+import type { RecordCursor, Sender, Sharer } from "#base";
 import { namesSchema, problemText } from "#schemas/formats";
 import type { FindSchema, Outcome, SchemaFormats, Requester } from "#schemas/formats";
 import type { PartitionReader } from "#server/service";
@@ -53,14 +53,15 @@ export class Decoding {
    * Wraps `log` in a reader that returns decoded records. Clients cannot share a view, because their permissions
    * determine which schemas are used for decoding.
    */
-  viewOf(log: PartitionReader, find: FindSchema, client: string | undefined): PartitionReader {
+  viewOf(log: PartitionReader, find: FindSchema, sender: Sender): PartitionReader {
+    const { subject: client } = sender;
     const own: Partial<PartitionReader> = {
-      viewOf: (other) => this.viewOf(other, find, client),
+      viewOf: (other) => this.viewOf(other, find, sender),
       storedBytesOf: (batch, offset) => this.#storedBytes.get(batch)?.get(offset),
       readCached: () => undefined,
       read: async (offset, leftBytes, signal, isolation) => {
         const { topic } = log;
-        const read: Read = { find, client, topic, signal, batches: [], offset, leftBytes };
+        const read: Read = { find, client, sender, topic, signal, batches: [], offset, leftBytes };
         await this.#fill(read, () => log.read(offset, leftBytes, signal, isolation));
         return read.batches;
       },
@@ -81,7 +82,7 @@ export class Decoding {
     if (stored.every(({ length }) => length <= baseLimits.batchBytesMax)) {
       return this.#addAll(stored, read);
     }
-    const wait = this.#large.acquire(read.client);
+    const wait = this.#large.acquire(read.sender);
     try {
       if (wait !== undefined) {
         stored = [];
@@ -90,7 +91,7 @@ export class Decoding {
       }
       await this.#addAll(stored, read);
     } finally {
-      this.#large.release(read.client);
+      this.#large.release(read.sender);
     }
   }
 
@@ -100,7 +101,7 @@ export class Decoding {
     return holding(storedBytes, async () => {
       for (const batch of stored) {
         const add = (): Promise<void> => this.#add(batch, read);
-        await (isCompressed(batch) ? this.#inflated.run(add, read.client) : add());
+        await (isCompressed(batch) ? this.#inflated.run(add, read.sender) : add());
         const isFull = read.leftBytes <= 0 || read.offset < batchEndOffset(batch);
         if (isFull || performance.now() >= endsAtMs) break;
       }
@@ -112,7 +113,7 @@ export class Decoding {
    * by at least one, so that every read makes progress.
    */
   async #add(batch: Uint8Array, read: Read): Promise<void> {
-    const open = await openerOf(batch, read.client);
+    const open = await openerOf(batch, read.sender);
     if (open === undefined) push(read, [batch]);
     else await holding(COPIES * open().bytes.length, () => this.#addDecoded(batch, open, read));
   }
@@ -176,10 +177,10 @@ function push(read: Read, batches: readonly Uint8Array[]): void {
  */
 async function openerOf(
   batch: Uint8Array,
-  client: string | undefined,
+  sender: Sharer | undefined,
 ): Promise<(() => RecordCursor) | undefined> {
   try {
-    const inflated = isCompressed(batch) ? await inflateBatch(batch, undefined, client) : undefined;
+    const inflated = isCompressed(batch) ? await inflateBatch(batch, undefined, sender) : undefined;
     const open = (): RecordCursor => cursorIn(batch, inflated?.records);
     return namesSchema(open()) ? open : undefined;
   } catch (caught) {

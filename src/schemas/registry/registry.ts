@@ -1,10 +1,11 @@
-import { ProglogError, systemClock, unknownTopic } from "#base";
+import { ProglogError, systemClock, unknownTopic, withPrincipal } from "#base";
 import type {
   CallSchemaRegistryRequest,
   CallSchemaRegistryResponse,
   RecordValidator,
   Refusals,
   Sender,
+  Sharer,
 } from "#base";
 import { SchemaFormats } from "#schemas/formats";
 import type { FindSchema } from "#schemas/formats";
@@ -92,7 +93,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
    * Returns a view of the partition that decodes records to JSON. It uses any schema that the client may read, even one
    * that is registered under another topic's subject.
    */
-  decoded(log: PartitionReader, access: CallAccess | undefined): PartitionReader {
+  decoded(log: PartitionReader, access: CallAccess | undefined, sender: Sharer): PartitionReader {
     const reader = new SubjectAccess(access, this.#topics);
     const find: FindSchema = async (_part, name) => {
       if (name === undefined) return "the record does not specify a schema";
@@ -102,7 +103,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
       const [row] = readableSchemas(reader, table, name);
       return row === undefined ? `the schema ${name} is unknown` : table.resolved(row);
     };
-    return this.#decoding.viewOf(log, find, access?.caller.subject);
+    return this.#decoding.viewOf(log, find, withPrincipal(sender, access?.caller.subject ?? ""));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

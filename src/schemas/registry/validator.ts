@@ -1,5 +1,5 @@
-import { NOT_RETRYABLE, ProglogError, validatedParts } from "#base";
-import type { RecordInput, RecordValidator, TopicSettings } from "#base";
+import { NOT_RETRYABLE, principalOf, ProglogError, validatedParts } from "#base";
+import type { RecordInput, RecordValidator, Sharer, TopicSettings } from "#base";
 import type { FindSchema, InvalidRecord, RecordPart, SchemaFormats } from "#schemas/formats";
 import type { Topics } from "#server/service";
 import type { RejectionLog } from "./rejections.ts";
@@ -36,9 +36,10 @@ export class Validator implements RecordValidator {
     this.#formats = formats;
   }
 
-  async checkBatch(topic: string, batch: Uint8Array, client: string): Promise<void> {
+  async checkBatch(topic: string, batch: Uint8Array, sender: Sharer): Promise<void> {
+    const client = principalOf(sender);
     const [invalid] = await this.#check(topic, async (parts, find) => {
-      const first = await this.#formats.checkBatch(batch, parts, find, { client, topic });
+      const first = await this.#formats.checkBatch(batch, parts, find, { client, sender, topic });
       return first === undefined ? [] : [first];
     });
     if (invalid === undefined) return;
@@ -51,10 +52,11 @@ export class Validator implements RecordValidator {
   async checkRecords(
     topic: string,
     records: readonly RecordInput[],
-    client: string,
+    sender: Sharer,
   ): Promise<ReadonlyMap<number, ProglogError>> {
+    const client = principalOf(sender);
     const invalid = await this.#check(topic, (parts, find) =>
-      this.#formats.checkRecords(records, parts, find, { client, topic }),
+      this.#formats.checkRecords(records, parts, find, { client, sender, topic }),
     );
     return new Map(
       invalid.map((each) => [each.position, this.#reject(topic, client, { ...each, position: 0 })]),

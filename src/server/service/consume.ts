@@ -181,7 +181,7 @@ export async function consume(
   if (request.minOffset !== undefined && isBehind(tails.log, request)) {
     await tails.waitFor(request.minOffset, signal(), reader.sender);
   }
-  const view = tails.viewFor(request.decode, access);
+  const view = tails.viewFor(request.decode, access, reader.sender);
   const response = await readRecord(view, request.offset, signal, encodeConsumeResponseAt, reader);
   reader.client?.consumed(view.log.topic, response.length);
   return response;

@@ -12,6 +12,7 @@ import type {
   ScheduleRequest,
   ScheduleResult,
   Sender,
+  Sharer,
   TopicPartition,
   TopicState,
   WorkRequest,
@@ -127,7 +128,7 @@ export interface ConsumerTable {
    * Returns a prefix of the record key at each position. An element is null if the record has no key, or if the record
    * cannot be read quickly.
    */
-  keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]>;
+  keysAt(lanes: readonly LanePosition[], sender: Sharer): Promise<(string | null)[]>;
   /**
    * Resets the group's offsets. Both `reset` and `delete` reject with `GROUP_IN_USE` while a worker of the group holds
    * a lease or is polling.

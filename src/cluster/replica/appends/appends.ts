@@ -150,7 +150,7 @@ export class Appends {
       propose: (content, options) => this.propose(content, options),
       needsValidation: (content, options) => needsValidation(log.topics, content, options),
       validate: (content, { to, origin }) =>
-        validate(this.validator, content, to?.topic ?? "", origin?.subject ?? ""),
+        validate(this.validator, content, to?.topic ?? "", origin ?? ""),
     });
     const comparisons = new Comparisons({
       log,

@@ -1,6 +1,6 @@
 /** Decides which appends need schema validation, and how an invalid record affects its append. */
 import { isGapBatch, ProglogError, rejected, validatedParts } from "#base";
-import type { AppendTarget, RecordValidator, TopicLookup } from "#base";
+import type { AppendTarget, RecordValidator, Sharer, TopicLookup } from "#base";
 import type { Content, Proposal } from "./proposals.ts";
 
 function validates(topics: TopicLookup, to: AppendTarget | undefined): boolean {
@@ -41,7 +41,7 @@ export async function validate(
   validator: RecordValidator | undefined,
   content: Content,
   topic: string,
-  subject: string,
+  sender: Sharer,
 ): Promise<void> {
   if (validator === undefined) {
     throw rejected(
@@ -49,16 +49,16 @@ export async function validate(
     );
   }
   if (content.kind === "batch") {
-    await validator.checkBatch(topic, content.batch, subject);
+    await validator.checkBatch(topic, content.batch, sender);
   } else if (content.kind === "batches") {
     for (const { to, batch } of content.batches) {
-      if (!isGapBatch(batch)) await validator.checkBatch(to.topic, batch, subject);
+      if (!isGapBatch(batch)) await validator.checkBatch(to.topic, batch, sender);
     }
   } else if (content.kind === "record") {
-    const rejection = (await validator.checkRecords(topic, [content.record], subject)).get(0);
+    const rejection = (await validator.checkRecords(topic, [content.record], sender)).get(0);
     if (rejection !== undefined) throw rejection;
   } else if (content.kind === "records") {
-    const rejections = await validator.checkRecords(topic, content.records, subject);
+    const rejections = await validator.checkRecords(topic, content.records, sender);
     content.refusals = rejections;
     content.records = content.records.filter((_, position) => !rejections.has(position));
     if (content.records.length === 0) throw rejections.get(0) as ProglogError;

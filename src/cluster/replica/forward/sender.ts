@@ -327,7 +327,7 @@ export class Forwarder {
     const isSeparate = this.#separatesClients;
     const carried = this.#take(leader.replicaId, term, bytesMax, (other) => {
       if (isBulk) return isSameConnection(other, sender);
-      return !this.#isBulk(other) && (!isSeparate || isSameClient(other, sender));
+      return !this.#isBulk(other) && (!isSeparate || hasSameClientId(other, sender));
     });
     if (carried.length > 0) this.#send(leader, term, carried, isBulk);
     return true;
@@ -532,12 +532,12 @@ function cut(name = ""): string {
   return name.slice(0, limits.forwardedNameCharsMax);
 }
 
-function isSameClient(a: Sender, b: Sender): boolean {
+function hasSameClientId(a: Sender, b: Sender): boolean {
   return a.clientId === b.clientId && a.subject === b.subject;
 }
 
 function isSameConnection(a: Sender, b: Sender): boolean {
-  return a.connection === b.connection && isSameClient(a, b);
+  return a.connection === b.connection && hasSameClientId(a, b);
 }
 
 function timeoutOf({ origin }: AppendOptions, nowMs: number): number {

@@ -128,7 +128,7 @@ export class Consumers implements ConsumerControl, WorkControl {
 
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     checkWorkRequest(request);
-    const checking = checkOutputs(this.#deps.topics, request.results, caller.subject);
+    const checking = checkOutputs(this.#deps.topics, request.results, caller);
     const invalidOutputs = checking && (await checking);
     const { leadership, table } = this.#current ?? (await this.#state.loaded(caller.signal));
     const topic = this.#topicOf(request);

@@ -3,6 +3,7 @@
  * only the key's hash, so the key itself must be read from the lane's first record.
  */
 import { Deferred, Shares } from "#base";
+import type { Sharer } from "#base";
 import type { Found } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { LanePosition, PartitionReader } from "#server/service";
@@ -25,7 +26,7 @@ export class LaneKeys {
    * Returns the key of each lane, or null if its read fails or is too slow. Describing a group must still succeed then,
    * because operators need it most when the disk or the archive is failing.
    */
-  async read(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]> {
+  async read(lanes: readonly LanePosition[], sender: Sharer): Promise<(string | null)[]> {
     const { topics, clock } = this.#deps;
     const timeout = new Deferred<void>();
     let readsLeft: number = limits.laneKeyReadsMax;
@@ -43,7 +44,7 @@ export class LaneKeys {
         }
         if (readsLeft > 0 && this.#cache.peek(log, offset) === undefined) {
           readsLeft -= 1;
-          await Promise.race([this.#load(log, offset, subject), timeout.promise]);
+          await Promise.race([this.#load(log, offset, sender), timeout.promise]);
         }
         keys.push(keyIn(this.#cache.peek(log, offset)?.recordAt(offset)));
       }
@@ -53,11 +54,11 @@ export class LaneKeys {
     }
   }
 
-  async #load(log: PartitionReader, offset: number, subject: string): Promise<void> {
-    if (!this.#openReads.admits(subject, 1)) return;
-    this.#openReads.add(subject, 1);
-    await this.#cache.load(log, offset, limits.headReadBytes, subject).catch(failureOf);
-    this.#openReads.add(subject, -1);
+  async #load(log: PartitionReader, offset: number, sender: Sharer): Promise<void> {
+    if (!this.#openReads.admits(sender, 1)) return;
+    this.#openReads.add(sender, 1);
+    await this.#cache.load(log, offset, limits.headReadBytes, sender).catch(failureOf);
+    this.#openReads.add(sender, -1);
   }
 }
 

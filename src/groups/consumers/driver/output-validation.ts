@@ -3,7 +3,7 @@
  * validation were left to the append, one invalid output would fail the changes of every group.
  */
 import { ProglogError, rejected, validatedParts } from "#base";
-import type { RecordInput, RecordValidator, ScheduleRequest, WorkResult } from "#base";
+import type { RecordInput, RecordValidator, ScheduleRequest, Sharer, WorkResult } from "#base";
 import type { Topics } from "#server/service";
 
 export type InvalidOutputs = ReadonlyMap<WorkResult, ProglogError>;
@@ -17,7 +17,7 @@ type OutputsByTopic = Map<string, { results: WorkResult[]; records: RecordInput[
 export function checkOutputs(
   topics: Topics,
   results: readonly WorkResult[],
-  subject: string,
+  sender: Sharer,
 ): Promise<InvalidOutputs> | undefined {
   let byTopic: OutputsByTopic | undefined;
   for (const result of results) {
@@ -31,19 +31,19 @@ export function checkOutputs(
       byTopic.set(topic, outputs);
     }
   }
-  return byTopic && invalidAmong(topics, byTopic, subject);
+  return byTopic && invalidAmong(topics, byTopic, sender);
 }
 
 /** Validates the records to be scheduled against the topic's schema. Rejects with the first validation error. */
 export async function checkScheduled(
   topics: Topics,
   { topic, changes }: ScheduleRequest,
-  subject: string,
+  sender: Sharer,
 ): Promise<void> {
   if (validatedParts(topics.named(topic)?.settings) === undefined) return;
   const records = changes.flatMap(({ record }) => record ?? []);
   if (records.length === 0) return;
-  const [error] = (await validatorOf(topics).checkRecords(topic, records, subject)).values();
+  const [error] = (await validatorOf(topics).checkRecords(topic, records, sender)).values();
   if (error !== undefined) throw error;
 }
 
@@ -55,7 +55,7 @@ function validatorOf({ validator }: Topics): RecordValidator {
 async function invalidAmong(
   topics: Topics,
   byTopic: OutputsByTopic,
-  subject: string,
+  sender: Sharer,
 ): Promise<InvalidOutputs> {
   const validator = validatorOf(topics);
   const invalid = new Map<WorkResult, ProglogError>();
@@ -63,7 +63,7 @@ async function invalidAmong(
     for (const [position, { code, message }] of await validator.checkRecords(
       topic,
       records,
-      subject,
+      sender,
     )) {
       const text = `an output cannot be appended: ${message}`;
       const error = new ProglogError(code, text, { notAppended: true });

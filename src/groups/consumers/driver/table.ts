@@ -6,7 +6,7 @@ import {
   rejected,
   unknownPartition,
 } from "#base";
-import type { ChangeGroupResponse, GroupProgress, TopicState } from "#base";
+import type { ChangeGroupResponse, GroupProgress, Sharer, TopicState } from "#base";
 import { doom, retryNow } from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import { failureOf, findPartition, inPartition } from "#server/service";
@@ -95,8 +95,8 @@ export class OperatorTable implements ConsumerTable {
     return group && descriptionOf(this.#groups, group, lanesMax);
   }
 
-  keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]> {
-    return this.#keys.read(lanes, subject);
+  keysAt(lanes: readonly LanePosition[], sender: Sharer): Promise<(string | null)[]> {
+    return this.#keys.read(lanes, sender);
   }
 
   reset(request: ConsumerReset): Promise<void> {

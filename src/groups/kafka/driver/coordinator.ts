@@ -7,7 +7,7 @@ import {
   reportLimit,
   TableUsage,
 } from "#base";
-import type { Clock, Observer } from "#base";
+import type { Clock, Observer, Sender } from "#base";
 import {
   canGrowBy,
   CONSUMER,
@@ -76,9 +76,7 @@ export interface CoordinatorOptions {
 }
 
 /** The sender of a request about a group. */
-export interface GroupClient {
-  /** The authenticated client's principal; empty if clients are not authenticated. */
-  readonly subject: string;
+export interface GroupClient extends Sender {
   /** Checks the client's permissions. Undefined if every client has all permissions. */
   readonly access: CallAccess | undefined;
   /** Set for a command of `proglog group`, which must work even on a full disk. */
@@ -258,7 +256,7 @@ export class Coordinator {
     const added: { matched?: string[] } = event.pattern === "" ? { matched: [] } : {};
     try {
       if (pattern !== "" && memberEpoch >= EPOCH.join) {
-        added.matched = await this.#patterns.of(pattern, client.subject, client.access);
+        added.matched = await this.#patterns.of(pattern, client, client.access);
       }
       if (isJoin) await this.#raiseLevel();
     } catch (error) {

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC, isInternalTopic } from "#base";
+import { DEFAULT_TOPIC, isInternalTopic, Semaphore, withPrincipal } from "#base";
+import type { Sender } from "#base";
 import { compileNamePattern } from "#server/service";
 import type { CallAccess, ListedTopic, Topics } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
@@ -16,11 +17,8 @@ interface Results {
 export class PatternMatches {
   readonly #topics: Topics;
   #results: Results | undefined;
-  /**
-   * The most recently queued pattern search of each client principal. A principal's searches run one at a time, because
-   * each can need megabytes of memory.
-   */
-  readonly #searches = new Map<string, Promise<unknown>>();
+  /** A principal's searches run one at a time, because each can need megabytes of memory. Its clients take turns. */
+  readonly #searches = new Semaphore(Infinity, { perSubjectMax: 1 });
 
   constructor(topics: Topics) {
     this.#topics = topics;
@@ -30,8 +28,8 @@ export class PatternMatches {
    * Returns the topics that match `pattern`, limited to those that a Metadata response lists and that the client may
    * consume. If the pattern is invalid, rejects with the error from `compileNamePattern`.
    */
-  async of(pattern: string, subject: string, access: CallAccess | undefined): Promise<string[]> {
-    const matches = await this.#matches(pattern, subject);
+  async of(pattern: string, sender: Sender, access: CallAccess | undefined): Promise<string[]> {
+    const matches = await this.#matches(pattern, sender);
     const defaultPartition = this.#topics.partition({ topic: DEFAULT_TOPIC, partition: 0 });
     const names: string[] = [];
     for (const [at, name] of matches.entries()) {
@@ -42,25 +40,21 @@ export class PatternMatches {
     return names;
   }
 
-  async #matches(pattern: string, subject: string): Promise<readonly string[]> {
+  async #matches(pattern: string, sender: Sender): Promise<readonly string[]> {
     const topics = await this.#topics.listed.sortedInTurns();
     if (this.#results?.topics !== topics || isFull(this.#results)) {
       this.#results = { topics, byKey: new Map(), nameCount: 0 };
     }
     const results = this.#results;
+    const { subject } = sender;
     const key = JSON.stringify([subject, pattern]);
     const known = results.byKey.get(key);
     if (known !== undefined) return known;
-    const matches = Promise.resolve(this.#searches.get(subject)).then(() =>
-      search(pattern, results),
-    );
-    const ended = matches
-      .catch(() => results.byKey.delete(key))
-      .finally(() => {
-        if (this.#searches.get(subject) === ended) this.#searches.delete(subject);
-      });
+    // Without a prefix, `perSubjectMax` would not apply to anonymous clients.
+    const turns = withPrincipal(sender, `:${subject}`);
+    const matches = this.#searches.run(() => search(pattern, results), turns);
+    matches.catch(() => results.byKey.delete(key));
     results.byKey.set(key, matches);
-    this.#searches.set(subject, ended);
     return matches;
   }
 }

@@ -7,9 +7,11 @@ import {
   ProglogError,
   reported,
   Semaphore,
+  Shares,
   throwIfAborted,
+  withPrincipal,
 } from "#base";
-import type { Observer } from "#base";
+import type { Observer, Sender, Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import { startThread } from "#threads";
 import { reasonAt } from "../format.ts";
@@ -24,14 +26,19 @@ import { threadProgram } from "./program.ts";
 export interface Requester {
   /** The authenticated subject. */
   readonly client?: string | undefined;
+  /** Supplies the client id and the connection. */
+  readonly sender?: Sharer | undefined;
   /** The topic of the records. */
   readonly topic?: string | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The key by which requesters are queued fairly for a thread: the client, or the topic if the client is anonymous. */
-export function partyOf({ client, topic = "" }: Requester): string {
-  return client ? `client ${client}` : `topic ${topic}`;
+/**
+ * The sender whose turns a job uses. For anonymous clients, the topic takes the place of the principal, so that one
+ * topic's slow schema cannot occupy their threads.
+ */
+export function turnsOf({ client, sender = "", topic = "" }: Requester): Sender {
+  return withPrincipal(sender, client ? `client ${client}` : `topic ${topic}`);
 }
 
 /** How often the CPU time of a job is sampled. Most jobs finish before the first sample. */
@@ -46,18 +53,11 @@ export class TooCostly extends ProglogError {
 
 /** A server's pool of schema worker threads. Threads are started on demand, and serve clients round robin. */
 export class Threads implements AsyncDisposable {
-  readonly #slots = new Semaphore(memoryPlan().schemaThreads, {
-    perSubjectMax: 1,
-    waitingMax: limits.waitingJobsMax,
-  });
-  /**
-   * The queue for anonymous clients. They cannot be told apart, so their jobs are served round robin by topic. It has
-   * one slot fewer than there are threads, so that they cannot occupy every thread.
-   */
-  readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, {
-    perSubjectMax: 1,
-    waitingMax: limits.waitingJobsMax,
-  });
+  readonly #slots = new Semaphore(memoryPlan().schemaThreads, { perSubjectMax: 1 });
+  readonly #waiting = new Shares(limits.waitingJobsMax);
+  /** Anonymous clients pass this queue first. It has one slot fewer, so that they cannot occupy every thread. */
+  readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, { perSubjectMax: 1 });
+  readonly #unnamedWaiting = new Shares(limits.waitingJobsMax);
   readonly #all = new Set<Thread>();
   readonly #observer: Observer;
   #isClosed = false;
@@ -68,7 +68,15 @@ export class Threads implements AsyncDisposable {
 
   use<T>(requester: Requester, work: (thread: Thread) => Promise<T>): Promise<T> {
     const { client = "", signal } = requester;
+    const sender = withPrincipal(requester.sender ?? "", client);
+    const waiting = client === "" ? this.#unnamedWaiting : this.#waiting;
+    if (!waiting.admits(sender, 1)) {
+      const message = "too many schemas and records are waiting to be checked; retry later";
+      return Promise.reject(reported(this.#observer, limitError("schema_checks", message), client));
+    }
+    waiting.add(sender, 1);
     const run = async (): Promise<T> => {
+      waiting.add(sender, -1);
       throwIfAborted(signal);
       const program = await threadProgram();
       const thread = this.#idleThread() ?? this.#newThread(program);
@@ -79,13 +87,8 @@ export class Threads implements AsyncDisposable {
         return this.#newThread(program).use(work);
       }
     };
-    const queue = client === "" ? this.#unnamedSlots : this.#slots;
-    const party = partyOf(requester);
-    if (!queue.mayWait(party)) {
-      const message = "too many schemas and records are waiting to be checked; retry later";
-      return Promise.reject(reported(this.#observer, limitError("schema_checks", message), client));
-    }
-    return queue.run(client === "" ? () => this.#slots.run(run) : run, party);
+    if (client !== "") return this.#slots.run(run, turnsOf(requester));
+    return this.#unnamedSlots.run(() => this.#slots.run(run), turnsOf(requester));
   }
 
   #idleThread(): Thread | undefined {

@@ -50,7 +50,7 @@ export async function searchRecords(
   const ranges: SearchRange[] = [];
   const held: HeldRange[] = [];
   for (const log of partitions) {
-    const view = request.decode === true ? tails.decoded(log, access) : log;
+    const view = request.decode === true ? tails.decoded(log, access, sender) : log;
     const [range, heldBack] = await rangeOf(view, ranges.length, request, { sender, signal });
     ranges.push(range);
     held.push(...heldBack);

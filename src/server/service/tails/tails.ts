@@ -32,7 +32,11 @@ export interface TailsOptions {
    * Returns a view of the partition in which keys and values are decoded to JSON, if the caller may read their schemas.
    * Defaults to the partition itself.
    */
-  readonly decoded?: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader;
+  readonly decoded?: (
+    log: PartitionReader,
+    access: CallAccess | undefined,
+    sender: Sharer,
+  ) => PartitionReader;
   readonly clock?: Clock;
   /** Runs a task after the I/O phase of the current event loop turn. */
   readonly schedule?: (task: () => void) => void;
@@ -227,8 +231,12 @@ export class PartitionTails implements TailHost {
   }
 
   /** Returns the `PartitionTails` for this partition's JSON-decoded view if `decode` is set, and `this` otherwise. */
-  viewFor(decode: boolean | undefined, access: CallAccess | undefined): PartitionTails {
-    return decode === true ? this.all.of(this.all.decoded(this.log, access)) : this;
+  viewFor(
+    decode: boolean | undefined,
+    access: CallAccess | undefined,
+    sender: Sharer = "",
+  ): PartitionTails {
+    return decode === true ? this.all.of(this.all.decoded(this.log, access, sender)) : this;
   }
 
   countRead(records: number): void {

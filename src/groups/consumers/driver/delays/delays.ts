@@ -364,8 +364,8 @@ export class Delays implements PlanContext {
   async #prepare(request: ScheduleRequest, caller: WorkCaller): Promise<DelayedTopic | undefined> {
     const { deps } = this;
     const { changes } = request;
-    const { subject, signal } = caller;
-    await checkScheduled(deps.topics, request, subject);
+    const { signal } = caller;
+    await checkScheduled(deps.topics, request, caller);
     const known = this.topics.find(request.topic);
     if (known === undefined) {
       await this.topics.checks.run(() => checkTimes(deps, changes), caller);
