@@ -36,7 +36,7 @@ const SETTLE_MS = 2_500;
 
 const VIEWS: Readonly<Record<string, View>> = {
   overview: { path: "", inDocs: "dark" },
-  group: { path: "group?group=billing", inDocs: "light" },
+  group: { path: "group?group=billing&state=dead", inDocs: "light" },
   records: { path: "topic?topic=orders", inDocs: "dark" },
   topics: { path: "topics" },
   create: { path: "topics", press: "Create topic" },
@@ -93,7 +93,7 @@ async function shootAll(folder: string): Promise<void> {
   // The charts begin after the first records, which arrive all at once.
   await overview.reload();
   const group = await context.newPage();
-  await group.goto(`${url}group?group=billing`);
+  await group.goto(`${url}group?group=billing&state=dead`);
   await sleep(Number(values.seconds) * 1_000);
   for (const [name, view] of Object.entries(VIEWS)) {
     if (view.inDocs === undefined && values.all === undefined) continue;
