@@ -69,7 +69,11 @@ export function JobList({ queue, state, search, isNarrowed, confirm }: JobListPr
     } catch (caught) {
       const { code } = ProglogError.from(caught);
       if (code === "UNKNOWN_LOG" && readsLetters) return NOTHING(...request);
-      if (code === "UNKNOWN_METHOD") setLeaderOlder(true);
+      // Release 0.8.0 rejects the state `finished`. Nothing else can be invalid about a first page without a search.
+      const lacksState = state === "finished" && search === "" && tokens.length === 0;
+      if (code === "UNKNOWN_METHOD" || (lacksState && code === "INVALID_ARGUMENT")) {
+        setLeaderOlder(true);
+      }
       throw caught;
     }
   };

@@ -290,6 +290,12 @@ export function jobTests(): void {
     await fail(server.client(), "jobs");
     await using visitor = await visit(`${server.httpUrl}${GROUP_PAGE}&state=dead`);
     const { page } = visitor;
+    const invalid = { code: "INVALID_ARGUMENT", message: '"state" must be one of waiting, active' };
+    await page.route(/\/v1\/jobs\?.*state=finished/, (route) =>
+      route.fulfill({ status: 400, json: { error: invalid } }),
+    );
+    await showJobs(page, "Finished");
+    await page.getByText("Upgrade the leader and reload").waitFor();
     const error = { code: "UNKNOWN_METHOD", message: "the leader does not support ListJobs" };
     await page.route(LIST, (route) => route.fulfill({ status: 404, json: { error } }));
     await page.reload();
