@@ -48,6 +48,9 @@ export type RowName =
   | "jobs-waits"
   | "job-ids"
   | "cancel-jobs"
+  | "jobs-cpu"
+  | "queue-cpu"
+  | "queue-bulk"
   | "delays"
   | "delays-pending"
   | "test-server"
@@ -234,6 +237,24 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "cancelling 20,000 waiting jobs, against drain() of BullMQ",
     load: () => import("./consumers/cancel-jobs.ts"),
     minutesMax: 4,
+  },
+  "jobs-cpu": {
+    subject: "Job queues",
+    title: "the CPU time of enqueueing and handling, against release 0.8.0",
+    load: () => import("./consumers/jobs-cpu.ts"),
+    minutesMax: 6,
+  },
+  "queue-cpu": {
+    subject: "Job queues",
+    title: "the CPU time of a queue's add and work, against the calls beneath them",
+    load: () => import("./consumers/queue-cpu.ts"),
+    minutesMax: 6,
+  },
+  "queue-bulk": {
+    subject: "Job queues",
+    title: "addAll of a queue, against addBulk of BullMQ",
+    load: () => import("./consumers/queue-bulk.ts"),
+    minutesMax: 6,
   },
   delays: {
     subject: "Job queues",

@@ -3,7 +3,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execPath } from "node:process";
 import { build, type Plugin } from "esbuild";
-import { RELEASE_TARBALL } from "../support/release.ts";
+import { JOBS_RELEASE, RELEASE, tarballOf } from "../support/release.ts";
 
 /** Sources that the rows import, and the entry points of the package that take their place. */
 const SHIPPED: Readonly<Record<string, string>> = {
@@ -37,7 +37,7 @@ export async function compile(root: string, into: string): Promise<void> {
   for (const name of [
     "package.json",
     "proto",
-    RELEASE_TARBALL,
+    ...[RELEASE, JOBS_RELEASE].map(tarballOf),
     ...files.filter((each) => /\.(java|c)$/.test(each)),
   ]) {
     cpSync(join(root, name), join(into, name), { recursive: true });

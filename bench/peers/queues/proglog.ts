@@ -61,3 +61,22 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
     },
   };
 }
+
+/** The object of `client.queue()`. As in BullMQ, its jobs have no keys. */
+export async function openProglogQueue({ port }: QueuePlace, name: string): Promise<Queue> {
+  const queue = await connect(`${HOST}:${port}`).queue<Job>(name);
+  return {
+    fill: (jobs) => queue.addAll(jobs.map((data) => ({ data }))),
+    publish: (job) => queue.add(job),
+    publishWithIds: (jobs) => queue.addAll(jobs.map((data) => ({ data, id: idOf(data) }))),
+    canceller: () => Promise.resolve(() => queue.cancelAll({ state: "waiting" })),
+    countWaiting: async () => (await queue.counts()).waiting,
+    work(handle, { concurrency }) {
+      const worker = queue.work((job) => handle(job.data), { ...RETRIES, concurrency });
+      return Promise.resolve(async () => {
+        await Promise.all([worker.close(), worker.done]);
+        return performance.now();
+      });
+    },
+  };
+}

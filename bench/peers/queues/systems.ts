@@ -4,7 +4,8 @@ import { startRedisServer } from "../redis.ts";
 import { AgentServer } from "../../support/servers.ts";
 import type { Queue, QueuePlace } from "./queue.ts";
 
-export type SystemName = "proglog" | "pg-boss" | "groupmq" | "BullMQ" | "BullMQ-defaults";
+export type SystemName =
+  "proglog" | "proglog-queue" | "pg-boss" | "groupmq" | "BullMQ" | "BullMQ-defaults";
 
 interface System {
   readonly startServer: (folder: string) => Promise<Program>;
@@ -27,6 +28,11 @@ export const SYSTEMS: Readonly<Record<SystemName, System>> = {
     startServer: startProglog,
     packages: [],
     open: async (place, name) => (await import("./proglog.ts")).openProglog(place, name),
+  },
+  "proglog-queue": {
+    startServer: startProglog,
+    packages: [],
+    open: async (place, name) => (await import("./proglog.ts")).openProglogQueue(place, name),
   },
   "pg-boss": {
     startServer: startPostgres,
