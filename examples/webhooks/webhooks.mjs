@@ -3,39 +3,42 @@ import { json } from "node:stream/consumers";
 
 const DAY_MS = 86_400_000;
 
-const recordOf = (event) => ({ key: event.customer, value: JSON.stringify(event) });
-
 export async function startWebhooks(client, { urlOf, store, onError }) {
-  const retention = { ms: 7 * DAY_MS, keepUnfinished: true };
-  for (const name of ["events", "results"]) {
-    await client.createTopic(name, { ifMissing: true, retention });
+  const events = await client.queue("events");
+  const results = await client.queue("results");
+
+  async function accept(event) {
+    // `add` drops the copies of an unfinished event, and `get` finds one that has ended.
+    if (await events.get(event.id)) return;
+    await events.add(event, { id: event.id, key: event.customer });
   }
-  const events = client.topic("events", { partition: "all" });
 
   const front = createServer((request, response) => {
     json(request)
-      .then((event) => events.produce(recordOf(event), { dedupeId: event.id }))
-      .catch((error) => (response.statusCode = error instanceof SyntaxError ? 400 : 500))
+      .then(accept)
+      .catch((error) => (response.statusCode = error.retryable ? 503 : 400))
       .finally(() => response.end());
   });
 
-  async function send(record) {
-    const event = record.json();
-    if (event.type === "paid") record.cancel("events", event.invoice);
+  async function send(job) {
+    const event = job.data;
+    const reminderId = `reminder-${event.invoice}`;
+    if (event.type === "paid") await events.cancel(reminderId);
     if (event.type === "created") {
-      const reminder = recordOf({ ...event, id: `${event.id}-reminder`, type: "reminder" });
-      record.produce("events", reminder, { id: event.invoice, delayMs: DAY_MS });
+      const reminder = { ...event, id: `${event.id}-reminder`, type: "reminder" };
+      job.add(events, reminder, { id: reminderId, key: job.key, delayMs: DAY_MS });
     }
-    const request = { method: "POST", body: record.text(), signal: record.signal };
+    const request = { method: "POST", body: JSON.stringify(event), signal: job.signal };
     const { ok, status, body } = await fetch(urlOf(event), request);
     await body?.cancel();
     if (!ok) throw new Error(`status ${status}`);
-    record.produce("results", recordOf(event));
+    job.add(results, event, { key: job.key });
   }
 
   const running = Promise.all([
-    events.consumer("send", { ratePerSecond: 10 }).run(send, { timeoutMs: 10_000, onError }),
-    client.topic("results").consumer("store").runBatch(store, { size: 100 }),
+    events.work(send, { ratePerSecond: 10, timeoutMs: 10_000, onError }).done,
+    // A queue is a topic with a group, so a consumer can handle its jobs in batches.
+    client.topic(results.name).consumer(results.group).runBatch(store, { size: 100 }),
   ]).finally(() => front.close());
   return { front, running };
 }

@@ -46,11 +46,14 @@ test("drops a duplicate, retries in order, and cancels the reminder of a paid in
 
   await server.advance(1_000);
   assert.deepEqual(stored, ["e1", "e2", "e3"]);
-  const { records } = await client.delayed("events");
-  assert.deepEqual(
-    records.map(({ id }) => id),
-    ["i2"],
-  );
+  const events = await client.queue("events");
+  assert.equal((await events.get("reminder-i1")).state, "cancelled");
+  assert.equal((await events.get("reminder-i2")).state, "delayed");
+  assert.equal((await events.counts()).delayed, 1);
+
+  await post("e2", "created", "i2");
+  await server.advance(1_000);
+  assert.deepEqual(stored, ["e1", "e2", "e3"]);
 });
 
 test("sends a reminder for an invoice that is open after a day", async (t) => {

@@ -12,7 +12,7 @@ import { findDocuments, readDocument } from "./documents.ts";
 import { findBrokenLinks, findLinks, leadsSomewhere } from "./links.ts";
 import { metricNamesIn } from "./metric-names.ts";
 import { LAYERS } from "./layer-rules.ts";
-import { findFiles, findShellComments } from "./snippets.ts";
+import { findFiles, findShellComments, findSnippets } from "./snippets.ts";
 
 const README_LINES_MAX = 130;
 
@@ -61,6 +61,13 @@ describe("documents", () => {
   test("the README stays short", () => {
     const lines = readDocument("README.md").trimEnd().split("\n").length;
     assert.ok(lines <= README_LINES_MAX, `the README has ${lines} lines`);
+  });
+
+  test("the README's queue is the one that the guide runs", () => {
+    const [, code = ""] =
+      /```ts\n([^`]*client\.queue[^`]*)```/.exec(readDocument("README.md")) ?? [];
+    assert.notEqual(code, "");
+    assert.ok(findSnippets(readDocument("docs/queues.md"))[0]?.text.includes(code));
   });
 
   test("the paths in src/ that they name exist", () => {

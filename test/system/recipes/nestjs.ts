@@ -31,7 +31,7 @@ const TSCONFIG = {
 
 /**
  * Keeps the handler of "a book" running until a while after SIGTERM. `Invoices` closes as a pool of connections would,
- * so the order is billed only if the module waits for its consumer before that.
+ * so the order is billed only if the module waits for its worker before that.
  */
 const SLOW_MAIN = `
 import { once } from "node:events";
@@ -68,6 +68,7 @@ export async function checkNestjs(t: TestContext): Promise<void> {
 
   await using server = await startTestServer();
   const client = server.client();
+  const orders = await client.queue<string>("orders");
 
   function startApplication() {
     const env = cleanEnvironment({ PROGLOG_ADDRESS: server.address });
@@ -88,21 +89,18 @@ export async function checkNestjs(t: TestContext): Promise<void> {
   await t.test("SIGTERM waits for the running handler, and stores its result", async () => {
     const { child, says, ended, output } = startApplication();
     await says("started");
-    await client.topic("orders", { create: true }).produce({ value: "a book" });
+    const { id } = await orders.add("a book");
     await says("handling");
     child.kill("SIGTERM");
     // NestJS sends itself the signal again after its hooks.
     assert.deepEqual(await ended, [null, "SIGTERM"]);
     assert.match(output(), /billed a book/);
-    const again: string[] = [];
-    const next = client.topic("orders").consumer("billing", { follow: false });
-    await next.run((record) => again.push(record.text()));
-    assert.deepEqual(again, []);
+    assert.equal((await orders.get(id))?.state, "finished");
   });
 
   await t.test("an error that waiting cannot solve ends the process", async () => {
     const { says, ended, output } = startApplication();
-    await client.topic("orders").produce({ value: "a pen" });
+    await orders.add("a pen");
     await says("billed a pen");
     await client.deleteTopic("orders");
     assert.deepEqual(await ended, [1, null]);
