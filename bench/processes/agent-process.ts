@@ -6,6 +6,7 @@ import { runInNewContext } from "node:vm";
 import type * as Agent from "../../src/agent/index.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
 import { TurnWatch } from "../support/turn-watch.ts";
+import { cpuMicros } from "../support/usage.ts";
 import { answerParent } from "./answer-parent.ts";
 
 const [, , dataDir = "", settings = "{}", agentUrl] = argv;
@@ -52,6 +53,7 @@ answerParent(
     healthAddress: () => agent.healthAddress,
     kafkaAddress: () => agent.kafkaAddress,
     gossipAddress: () => agent.gossipAddress,
+    cpuMicros,
     heapBytes,
     receivedBytes: () => [...sockets].reduce((sum, { bytesRead }) => sum + bytesRead, closedBytes),
     watchLoop: () => loop.start(),

@@ -4,6 +4,7 @@ import { argv } from "node:process";
 import type * as NodeClient from "../../src/clients/node/index.ts";
 import { CONCURRENCY } from "../peers/queues/loads.ts";
 import { callsPerSecond } from "../support/latencies.ts";
+import { cpuMicros } from "../support/usage.ts";
 import { answerParent } from "./answer-parent.ts";
 
 /** `beneath a queue` makes the same requests as `queue`, through a topic and a consumer. */
@@ -57,6 +58,7 @@ async function open(calls: JobCalls): Promise<Jobs> {
 
 answerParent(
   {
+    cpuMicros,
     open: async (calls: JobCalls) => void (jobs = await open(calls)),
     enqueue: (count: number) =>
       callsPerSecond(CONCURRENCY, count, (number) => jobs.add({ number, padding: PADDING })),

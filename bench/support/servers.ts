@@ -123,6 +123,11 @@ export class AgentServer extends ServerProcess {
     return (await this.child.call("takeLongestTurnMs")) as number;
   }
 
+  /** More exact than `cpuSeconds`, which counts ticks of 10 ms. */
+  async cpuMicros(): Promise<number> {
+    return (await this.child.call("cpuMicros")) as number;
+  }
+
   /** After a full collection. */
   async heapBytes(): Promise<number> {
     return (await this.child.call("heapBytes")) as number;

@@ -2,10 +2,15 @@ interface Measured {
   readonly cpuSeconds: number;
 }
 
+/** The CPU time of this process so far, for all threads. */
+export function cpuMicros(): number {
+  const { user, system } = process.cpuUsage();
+  return user + system;
+}
+
 const THIS_PROCESS: Measured = {
   get cpuSeconds() {
-    const { user, system } = process.cpuUsage();
-    return (user + system) / 1e6;
+    return cpuMicros() / 1e6;
   },
 };
 

@@ -12,7 +12,6 @@ import { type Paired, paired, withRanges } from "../../support/statistics.ts";
 const STEPS = ["enqueue", "handle"] as const;
 type Step = (typeof STEPS)[number];
 
-/** CPU time is counted in ticks of 10 ms, so a step should take about a second. */
 const JOBS = 16_000;
 const WARM_UP_ROUNDS = 2;
 
@@ -73,7 +72,9 @@ function startClient({ address }: AgentServer, { agentUrl }: Version): Promise<C
 }
 
 async function microsPerJob({ server, client }: Side, step: Step, jobs: number): Promise<number> {
-  const before = server.cpuSeconds + client.cpuSeconds;
+  const micros = async (): Promise<number> =>
+    (await server.cpuMicros()) + ((await client.call("cpuMicros")) as number);
+  const before = await micros();
   await client.call(step, jobs);
-  return ((server.cpuSeconds + client.cpuSeconds - before) * 1e6) / jobs;
+  return ((await micros()) - before) / jobs;
 }
