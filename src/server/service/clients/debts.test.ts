@@ -46,6 +46,14 @@ test("the debt of open connections and of other protocols is kept, in its order"
   assert.deepEqual(delays(), [0, 30_000 + WINDOW_MS]);
 });
 
+test("a connection that has used many client ids leaves no more debt than another", () => {
+  const { throttle, connect } = quota();
+  const { debts } = connect(1_000);
+  for (let ids = 0; ids < 2 * limits.connectionClientsMax; ids++) debts.add(quota().throttle, 0);
+  debts.close();
+  assert.equal(throttle.delayMs(), WINDOW_MS);
+});
+
 test("a connection that has paid leaves nothing, and a small debt stays whole", () => {
   const { clock, throttle, connect } = quota();
   const paid = connect(100);

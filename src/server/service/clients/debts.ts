@@ -17,9 +17,12 @@ export class ConnectionDebts {
     const earlierBytes = throttle.unpaidBytes(charges.get(throttle) ?? NO_CHARGE);
     charges.delete(throttle);
     charges.set(throttle, { mark: throttle.chargedBytes, bytes: earlierBytes + bytes });
-    // Each client id can have a throttle in either direction.
-    if (charges.size > 2 * limits.connectionClientsMax) {
-      charges.delete(charges.keys().next().value as Throttle);
+    // Each client id can have a throttle in either direction. A charge that is forgotten counts as that of a closed
+    // connection, because closing this one could no longer limit it.
+    for (const [oldest, charge] of charges) {
+      if (charges.size <= 2 * limits.connectionClientsMax) break;
+      oldest.abandon(charge);
+      charges.delete(oldest);
     }
     if (this.#isClosed) this.close();
   }
