@@ -176,7 +176,14 @@ test("a topic without groups, or a misspelled one, is reported as such", async (
 test("a client with one permission gets no false warning, and learns what --all has done", async (t) => {
   const all = await credentials();
   const folder = makeFolder(t);
-  const policy = "p, root, *, administer\np, root, *, consume\np, nobody, mail, produce\n";
+  // With consume for another topic, the list of the queue's groups is empty instead of denied.
+  const lines = [
+    "root, *, administer",
+    "root, *, consume",
+    "nobody, mail, produce",
+    "nobody, other, consume",
+  ];
+  const policy = lines.map((line) => `p, ${line}\n`).join("");
   await using server = await startTestServer({ settings: writeServerFiles(folder, all, policy) });
   const as = (name: "root" | "nobody") => {
     const pems = { ca: all.authority.cert, cert: all[name].cert, key: all[name].key };

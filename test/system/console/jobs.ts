@@ -119,8 +119,9 @@ export function jobTests(): void {
     await rowsOf(page).waitFor({ state: "detached" });
     await showJobs(page, "Dead");
     await page.setViewportSize(PHONE);
-    const box = await page.getByRole("button", { name: "Redrive all" }).boundingBox();
-    assert.ok(box !== null && box.x + box.width < PHONE.width, "a phone cuts the button off");
+    const button = await page.getByRole("button", { name: "Redrive all" }).boundingBox();
+    const card = await cardOf(page).boundingBox();
+    assert.ok(button && card && button.x + button.width < card.x + card.width, "it is cut off");
     assert.match(await confirmAction(page, "Redrive all"), /Redrive 3 dead jobs/);
     await untilCounts(page, { Dead: 0 });
     await showJobs(page, "Finished");
