@@ -57,8 +57,10 @@ export function limitTable(): string {
       ],
       ["records in one `POST /v1/records`", count(httpLimits.httpRecordsMax)],
       [
-        "an HTTP request body; a worker's request body",
-        `${bytes(httpLimits.httpBodyBytesMax)}; ${bytes((httpLimits.httpBodyBytesMax / baseLimits.recordBytesMax) * baseLimits.largeRecordBytesMax)}`,
+        "an HTTP request body; that of `/v1/schedule`; that of a worker",
+        [baseLimits.recordBytesMax, baseLimits.batchBytesMax, baseLimits.largeRecordBytesMax]
+          .map((max) => bytes((httpLimits.httpBodyBytesMax / baseLimits.recordBytesMax) * max))
+          .join("; "),
       ],
       ["a producer name", bytes(baseLimits.producerNameBytesMax)],
       ["idempotent producers that a log remembers", count(replicaLimits.producersMax)],
