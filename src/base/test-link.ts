@@ -29,6 +29,8 @@ export interface LinkedWorker {
   hasFollowUps?(): boolean;
   /** True if the worker has no `onError` listener. Clients before release 0.7.0 omit this field and `hasResults`. */
   readonly lacksOnError?: boolean;
+  /** True for the worker of a `client.queue()`. */
+  readonly isOfQueue?: boolean;
   /** Whether the worker has handler results that the server has not acknowledged yet. */
   hasResults?(): boolean;
   /**

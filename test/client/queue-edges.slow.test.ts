@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url";
 import { z } from "zod";
 import { Deferred } from "../../src/base/index.ts";
 import * as browser from "../../src/clients/browser/index.ts";
-import { connect, json, type Queue } from "../../src/clients/node/index.ts";
+import { connect, type FailedJob, json, type Queue } from "../../src/clients/node/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { issueCertificate } from "../../src/server/auth/index.ts";
 import { startGuarded } from "../support/guarded-cluster.ts";
@@ -18,6 +18,9 @@ import { root } from "../support/root.ts";
 const HOUR_MS = 3_600_000;
 const NONE = { waiting: 0, delayed: 0, active: 0, retrying: 0, dead: 0 };
 const DENIED = { code: "PERMISSION_DENIED" };
+const ENTRY = pathToFileURL(join(root, "src/clients/node/index.ts")).href;
+const LOADER = pathToFileURL(join(root, "scripts/typescript.mjs")).href;
+const EVALUATE = ["--import", LOADER, "--input-type=module", "-e"];
 
 /** Collects the warnings of both clients. */
 function warningsIn(t: TestContext): string[] {
@@ -29,17 +32,15 @@ function warningsIn(t: TestContext): string[] {
 
 test("two processes that open new queues at the same moment both succeed, without a warning", async (t) => {
   await using server = await startTestServer({ replicas: 3 });
-  const entry = pathToFileURL(join(root, "src/clients/node/index.ts")).href;
   const program = `
-    const client = (await import(${JSON.stringify(entry)})).connect(process.argv[1]);
+    const client = (await import(${JSON.stringify(ENTRY)})).connect(process.argv[1]);
     await client.servers();
     process.send("ready");
     await new Promise((resolve) => process.once("message", resolve));
     await Promise.all([..."abcdefgh"].map(async (name) => (await client.queue(name)).add(1)));
     await client.close();
     process.disconnect();`;
-  const loader = pathToFileURL(join(root, "scripts/typescript.mjs")).href;
-  const args = ["--import", loader, "--input-type=module", "-e", program, server.address];
+  const args = [...EVALUATE, program, server.address];
   const children = [0, 1].map(() => {
     const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe", "ipc"] });
     t.after(() => child.kill());
@@ -136,6 +137,7 @@ for (const kind of ["node", "browser"] as const) {
     const cases: [keyof Queue, unknown[], RegExp][] = [
       ["add", ["welcome", mail], /\(data, options\), not \(name, data\)/],
       ["add", ["welcome", {}, { attempts: 3 }], /not \(name, data\)/],
+      ["add", ["welcome", { id: 7 }], /not \(name, data\), and its option id is a string/],
       ["add", ["welcome", 7], /not \(name, data\)/],
       ["add", [mail, { jobId: "a" }], /use id/],
       ["add", ["text", { delay: 1 }], /use delayMs/],
@@ -202,9 +204,10 @@ test("a schema validates added jobs, and an invalid stored one dies without hidi
     (job) => {
       if (seen.push(job.data.n) === 1) job.add(queue, { n: "2" });
     },
-    { follow: false, onError: (error) => errors.push(error) },
+    { follow: false, onError: (_error, job) => errors.push([job?.id, job?.data]) },
   ).done;
-  assert.deepEqual([seen, errors.length], [[1, 2], 1]);
+  assert.deepEqual(seen, [1, 2]);
+  assert.deepEqual(errors, [["invalid", undefined]]);
   assert.deepEqual((await queue.get("first"))?.data, { n: 1 });
   const { state, data, error } = await queue.wait("invalid");
   assert.deepEqual([state, data], ["dead", undefined]);
@@ -213,28 +216,65 @@ test("a schema validates added jobs, and an invalid stored one dies without hidi
   await assert.rejects(page.queue("numbers", { schema: json() } as never), /no "schema" option/);
 });
 
-test("a fatal error is a warning unless done is awaited", async (t) => {
+test("a fatal error ends the process unless done is handled, even with onError", async (t) => {
   await using server = await startTestServer();
-  const polls = [new Deferred<void>(), new Deferred<void>()];
-  let pollCount = 0;
-  const client = browser.connect(server.httpUrl, {
-    fetch: (url, init) => {
-      // No job arrives, so a worker begins a long poll only after its first response.
-      if (/"wait_ms":[1-9]/.test(init?.body as string)) polls[pollCount++]?.resolve();
-      return fetch(url, init);
-    },
-  });
+  const program = `
+    const client = (await import(${JSON.stringify(ENTRY)})).connect(process.argv[1]);
+    // Like an application's HTTP server, this keeps the process alive.
+    setTimeout(() => process.exit(0), 60_000);
+    for (const name of ["handled", "ignored"]) {
+      const queue = await client.queue(name);
+      const { done } = queue.work(() => undefined, { onError() {} });
+      const ended = name === "handled" && done.catch(() => undefined);
+      await queue.wait((await queue.add(1)).id);
+      await client.deleteTopic(name);
+      await ended;
+    }`;
+  const child = spawn(process.execPath, [...EVALUATE, program, server.address]);
+  t.after(() => child.kill());
+  const [exit, errors] = await Promise.all([once(child, "exit"), text(child.stderr)]);
+  assert.deepEqual(exit, [1, null]);
+  assert.match(errors, /"ignored" was deleted/);
+  assert.doesNotMatch(errors, /"handled" was deleted/);
+});
+
+test("failOnError reports a fatal error that the application only logs, but not a paused queue", async () => {
+  await using server = await startTestServer({ failOnError: true });
+  const client = server.client();
   const queue = await client.queue("mail");
-  const warned = new Deferred<string>();
-  const { mock } = t.mock.method(console, "warn", (warning: string) => warned.resolve(warning));
-  const awaited = assert.rejects(queue.work(() => undefined).done, { code: "UNKNOWN_LOG" });
-  const ignored = queue.work(() => undefined, { onError: () => undefined });
-  await polls[1]?.promise;
+  const logged = queue.work(() => undefined).done.catch(() => undefined);
+  await queue.pause();
+  const { id } = await queue.add(1);
+  await server.idle();
+  await queue.resume();
+  assert.equal((await queue.wait(id)).state, "finished");
   await client.deleteTopic("mail");
-  assert.match(await warned.promise, /worker of the queue "mail" has stopped: .*deleted/);
-  await awaited;
-  await assert.rejects(ignored.done, { code: "UNKNOWN_LOG" });
-  assert.equal(mock.callCount(), 1);
+  await logged;
+  await assert.rejects(server.idle(), /"mail" was deleted/);
+});
+
+test("onError, warnings and stored errors name the job, also after a redrive", async (t) => {
+  await using server = await startTestServer();
+  const warnings = warningsIn(t);
+  const queue = await server.client().queue("mail");
+  const fail = () => {
+    throw new Error("mailbox full");
+  };
+  await queue.add("hello", { id: "ada", key: "k", priority: "low", attempts: 1 });
+  await queue.work(fail, { follow: false }).done;
+  assert.match(
+    warnings.join(),
+    /^a worker of the queue "mail": the job "ada" failed on attempt 1 \(it will be dead after 1 /,
+  );
+  assert.match(String((await queue.get("ada"))?.error), /^Error: mailbox full \(at fail [^,]*$/);
+
+  await queue.retry("ada");
+  const failed: FailedJob<unknown>[] = [];
+  await queue.work(fail, { follow: false, onError: (_error, job) => job && failed.push(job) }).done;
+  assert.deepEqual(
+    failed.map((job) => ({ ...job })),
+    [{ id: "ada", data: "hello", key: "k", priority: "low", attempt: 1 }],
+  );
 });
 
 test("a job that keeps losing its lease dies, even with unlimited attempts", async () => {

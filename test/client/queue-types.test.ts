@@ -32,6 +32,7 @@ async function uses(client: Client, web: HttpLog): Promise<void> {
     },
     {
       backoff: (job, error) => job.attempt * error.message.length,
+      onError: (_error, job) => job?.data?.at satisfies Date | undefined,
       onDead: (job, error) => [job.data.at, error] satisfies [Date, Error],
     },
   );

@@ -147,6 +147,7 @@ export type {
   Queue,
   QueueJob,
   QueueJobReference,
+  FailedJob,
   QueueJobState,
   QueueListOptions,
   QueueSchedule,

@@ -100,7 +100,6 @@ export class PendingCalls {
     return (await this.#responseOf(method, name, call))?.wasPending ?? false;
   }
 
-  /** `submit` keeps the order with the client's earlier appends to the topic. */
   /** `tryCancel` for a queue, whose method for jobs has another name. */
   async unschedule(id: string, signal: AbortSignal | undefined): Promise<boolean> {
     checkPendingCall(this.#log, { id });
@@ -111,6 +110,7 @@ export class PendingCalls {
     return response.wasPending;
   }
 
+  /** `submit` keeps the order with the client's earlier appends to the topic. */
   async cancel(
     given: string | JobReference,
     options: SignalOptions,

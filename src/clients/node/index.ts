@@ -164,6 +164,7 @@ export type {
   Queue,
   QueueJob,
   QueueJobReference,
+  FailedJob,
   QueueJobState,
   QueueListOptions,
   QueueSchedule,

@@ -13,14 +13,15 @@ export function* starvedConsumers(
   kafka: KafkaTraffic,
 ): Generator<ProglogError, void> {
   const groups = consumers.activity(workers)?.groups ?? [];
-  for (const { topic, group, lacksOnError } of workers) {
+  for (const { topic, group, lacksOnError, isOfQueue } of workers) {
     if (lacksOnError !== true) continue;
     const subject = `a worker of the group "${group}"`;
     if (isMissing(topics, topic)) {
       yield missingTopic(`${subject} is waiting for the topic`, topics, topic);
     }
     const activity = groups.find((each) => each.topic === topic && each.group === group);
-    if (activity?.hasPausedRecords !== true) continue;
+    // An application pauses its queue on purpose, and its tests then check that no job runs.
+    if (activity?.hasPausedRecords !== true || isOfQueue === true) continue;
     const message = `${subject} cannot receive records from "${topic}" because its group is paused. If the test expects that, pass onError`;
     yield new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
   }

@@ -67,8 +67,11 @@ export function checkNotNamed(data: unknown, rest: readonly unknown[], known: Na
   const isOption = (name: string): boolean => known[name] === true || EQUIVALENTS.has(name);
   const names = typeof second === "object" && second !== null ? Object.keys(second) : [""];
   const other = names.find((name) => name === "name" || !isOption(name));
-  if (other === undefined && third === undefined) return;
-  const field = other ? `, and has no option ${JSON.stringify(other)}` : "";
+  // `{ id: 7 }` is common as data, and would silently become the id of a job whose data is the name.
+  const hasRowId = typeof (second as { readonly id?: unknown } | null)?.id === "number";
+  if (other === undefined && third === undefined && !hasRowId) return;
+  const idHint = hasRowId ? ", and its option id is a string" : "";
+  const field = other ? `, and has no option ${JSON.stringify(other)}` : idHint;
   throw rejected(
     `add() takes (data, options), not (name, data)${field}: jobs have no name, so put it into the data, or use one queue for each kind of job`,
   );

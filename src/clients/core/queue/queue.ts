@@ -116,8 +116,8 @@ export class Queue<Input = unknown, Output = Input> {
   /**
    * Adds jobs in order, and resolves with one result for each. Each 1,000 jobs or 1 MiB are added atomically.
    *
-   * If the call fails, `details.added` of the error is the number of leading jobs that are known to be added, including
-   * duplicates. After a timeout or a lost connection, the next batch may have been added too.
+   * If the call fails, `Number(error.details.added)` is the number of leading jobs that are known to be added,
+   * including duplicates. After a timeout or a lost connection, the next batch may have been added too.
    *
    * @example
    * ```ts

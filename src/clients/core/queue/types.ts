@@ -189,11 +189,20 @@ export interface ActiveJob<Data> {
   ) => { readonly id: string };
 }
 
+/** The job that `onError` gets. */
+export interface FailedJob<Data> extends Pick<
+  ActiveJob<Data>,
+  "id" | "key" | "priority" | "attempt"
+> {
+  /** Undefined if the data is invalid, or could not be decoded. */
+  readonly data: Data | undefined;
+}
+
 /** The options of `work()`: those of `consumer()` and `run()`, with these differences. */
 export interface WorkOptions<Data>
   extends
-    Omit<ConsumerOptions, "backoff">,
-    RunOptions,
+    Omit<ConsumerOptions, "backoff" | "onError">,
+    Omit<RunOptions, "onError">,
     WithoutBullMq<"limiter" | "removeOnComplete" | "removeOnFail"> {
   /**
    * The maximum number of concurrent handlers, from 0 to 1,000.
@@ -213,11 +222,11 @@ export interface WorkOptions<Data>
    */
   readonly backoff?: Backoff | ((job: ActiveJob<Data>, error: Error) => number) | undefined;
   /**
-   * Receives non-fatal errors, such as those of handlers. The second argument is the record of a job, with its `jobId`
-   * and `attempt`.
+   * Receives non-fatal errors, such as those of handlers. `job` is undefined for an error that is not tied to a
+   * running job, such as a lost connection.
    * @defaultValue logs a warning
    */
-  readonly onError?: ConsumerOptions["onError"];
+  readonly onError?: ((error: unknown, job?: FailedJob<Data>) => unknown) | undefined;
   /**
    * Called once a job's death has committed, in the worker that ran its last attempt. `close()` waits for it.
    *
@@ -237,7 +246,7 @@ export interface QueueWorker extends AsyncDisposable {
   concurrency: number;
   /**
    * Resolves once the worker is closed. Rejects for a fatal error, such as `PERMISSION_DENIED` or a deleted queue. If
-   * nothing awaits this promise by then, the error is emitted as a warning.
+   * nothing handles that rejection, Node ends the process, so that it does not stay up without its worker.
    */
   readonly done: Promise<void>;
   /**

@@ -1,8 +1,8 @@
 /** Runs a queue's handler in a `GroupConsumer`. */
-import { hasCode, isError, limits, printable, ProglogError } from "#base";
+import { hasCode, isError, limits, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
-import { LazyPromise } from "../lazy-promise.ts";
 import { isTemporary, notDecoded, notValid } from "../temporary-failure.ts";
+import { HANDLER_PREFIX, named } from "../worker/call-stack.ts";
 import type { Delivery } from "../worker/consumer-types.ts";
 import { describeError } from "../worker/error-text.ts";
 import { GroupConsumer } from "../worker/group-consumer.ts";
@@ -22,7 +22,7 @@ import { HandledJob, positionOf } from "./active-job.ts";
 import { checkQueueOptions } from "./mistakes.ts";
 import { retriesOf } from "./new-jobs.ts";
 import { type QueueContext, reportIgnored } from "./ports.ts";
-import type { ActiveJob, QueueWorker, WorkOptions } from "./types.ts";
+import type { ActiveJob, FailedJob, QueueWorker, WorkOptions } from "./types.ts";
 
 const OPTIONS = { ...CONSUMER_OPTIONS, ...RUN_OPTIONS, onDead: true } as const;
 
@@ -33,9 +33,10 @@ export function startWorker<Data>(
 ): QueueWorker {
   checkFunction("the handler passed to work()", handler);
   checkQueueOptions(queue, "work()", options, OPTIONS);
-  const { attempts = limits.attemptsDefault, backoff, onDead, from, order } = options;
+  const { attempts = limits.attemptsDefault, backoff, onError, onDead, from, order } = options;
   const range = typeof backoff === "function" ? undefined : backoff;
   checkRetries({ attempts, backoff: range });
+  if (onError !== undefined) checkFunction("onError", onError);
   if (onDead !== undefined) checkFunction("onDead", onDead);
   if (from !== undefined && from !== "start") {
     reportIgnored(
@@ -49,19 +50,16 @@ export function startWorker<Data>(
   const consumer = new GroupConsumer(withOrder(queue, order), queue.topic, queue.group, {
     ...Object.fromEntries(own),
     ...settings,
+    onError:
+      onError && ((error, record) => onError(error, record && failedJobOf<Data>(queue, record))),
   });
 
   const jobs = new JobRunner(queue, handler, options, settingsOf(settings, "run"));
   const { timeoutMs, perKey } = options;
   let { concurrency = limits.concurrencyDefault } = options;
   checkWhole("concurrency", concurrency, 0, limits.workLeasesMax);
-  const outcome = consumer.runJobs(jobs.handle, { concurrency, timeoutMs, perKey }, jobs);
-  let isAwaited = false;
-  outcome.catch((error: unknown) => {
-    if (isAwaited) return;
-    const reason = printable(describeError(error));
-    queue.ports.worker.warn(`a worker of the queue "${queue.topic}" has stopped: ${reason}`);
-  });
+  // As with `run()`, a fatal error that nothing handles ends the process, which must not stay up without its worker.
+  const done = consumer.runJobs(jobs.handle, { concurrency, timeoutMs, perKey }, jobs);
   return {
     get concurrency(): number {
       return concurrency;
@@ -71,10 +69,7 @@ export function startWorker<Data>(
       concurrency = count as number;
       consumer.resize(concurrency);
     },
-    done: new LazyPromise(() => {
-      isAwaited = true;
-      return outcome;
-    }),
+    done,
     close: (closing) => consumer.close(closing),
     [Symbol.asyncDispose]: () => consumer.close(),
   };
@@ -162,8 +157,11 @@ class JobRunner<Data> implements RetryRules {
   #run(record: Delivery, data: Data): unknown {
     const job = new HandledJob(this.#queue, record, data);
     (record as WithJob<Data>)[JOB] = job;
-    const handler = this.#handler;
-    return handler(job);
+    return callHandler(this.#handler, job);
+  }
+
+  describe(record: Delivery): string {
+    return `the job ${JSON.stringify(failedJobOf(this.#queue, record).id)}`;
   }
 
   limitsOf(record: Delivery): RetryLimits | undefined {
@@ -219,6 +217,16 @@ type WithJob<Data> = Delivery & { [JOB]?: ActiveJob<Data> };
 function jobOf<Data>(record: WithJob<Data>): ActiveJob<Data> | undefined {
   return record[JOB];
 }
+
+function failedJobOf<Data>(queue: QueueContext, record: Delivery): FailedJob<Data> {
+  return jobOf<Data>(record) ?? new HandledJob(queue, record, undefined);
+}
+
+/** A job's stored error omits the stack frames from this name on, which are not the application's. */
+const callHandler = named(
+  `${HANDLER_PREFIX}queue`,
+  <Job>(handler: (job: Job) => unknown, job: Job): unknown => handler(job),
+);
 
 function rejectInvalid(record: Delivery, cause: unknown): void {
   if (isTemporary(cause)) throw notDecoded(record, cause);

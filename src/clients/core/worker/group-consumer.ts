@@ -174,7 +174,10 @@ export class GroupConsumer implements Consumer {
     const ports = this.#ports;
     const topic = this.#topic;
     const group = this.#group;
-    const subject = `the consumer "${group}" of "${topic}"`;
+    const subject =
+      rules === undefined
+        ? `the consumer "${group}" of "${topic}"`
+        : `a worker of the queue "${topic}"`;
     if (this.#started !== undefined) {
       throw rejected(
         `${subject} is already running: call consumer() again to start another worker`,

@@ -5,12 +5,14 @@ import type { Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
 import type { WorkerSettings } from "./options.ts";
 import type { WorkerPorts } from "./ports.ts";
-import { describeRecord, type Problems } from "./problems.ts";
+import type { Problems } from "./problems.ts";
 
 /** The server applies these settings of a `Work` call to all the failures in that call. */
 export type RetryLimits = Pick<WorkerSettings, "attempts" | "delayMsMin" | "delayMsMax">;
 
 export interface RetryRules {
+  /** Names the record's job in a message. */
+  describe(record: Delivery): string;
   /** Undefined if the worker's settings apply. */
   limitsOf(record: Delivery): RetryLimits | undefined;
   /** Undefined if the server computes the delay. */
@@ -105,7 +107,7 @@ export class Retries {
     const { ports, problems } = this.#host;
     ports.testServer?.()?.onThrown?.(thrown);
     const text = (): string =>
-      `${option} failed for ${describeRecord(record)}: ${describeError(thrown)}`;
+      `${option} failed for ${this.#rules.describe(record)}: ${describeError(thrown)}`;
     problems.reportRecordError(thrown, record, text);
   }
 }

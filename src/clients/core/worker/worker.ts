@@ -188,6 +188,7 @@ export class Worker {
       isPaused: () => this.#concurrency === 0,
       hasFollowUps: () => this.#hasFollowUps,
       isClosing: () => this.#state === "closing",
+      isOfQueue: this.#options.rules !== undefined,
       lacksOnError: !this.#problems.hasListener,
       hasResults: () => this.#exchange.hasResults,
       suspend: () => this.#suspend(isLoop),
@@ -487,7 +488,7 @@ export class Worker {
       this.#leave(held, handling, error);
       const origin = describeOrigin(reason, limits.errorFramesMax);
       this.#giveUpFailed(held, "reject", record, reason, error + origin);
-      const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
+      const text = (): string => `${this.#describe(record)} ${this.#goesToDeadLetters}: ${error}`;
       if (isError(reason)) this.#problems.reportRecordError(reason, record, text);
     } else if (verdict?.outcome === "fail") {
       this.#failed(held, handling, verdict.reason);
@@ -543,10 +544,15 @@ export class Worker {
       attempts >= ATTEMPTS_MAX
         ? "will be retried until it succeeds"
         : `${this.#goesToDeadLetters} after ${attempts} ${attempts === 1 ? "failure" : "failures"}`;
-    return `${describeRecord(record)} failed on attempt ${record.attempt} (it ${next}): ${error}`;
+    return `${this.#describe(record)} failed on attempt ${record.attempt} (it ${next}): ${error}`;
+  }
+
+  #describe(record: Delivery): string {
+    return this.#options.rules?.describe(record) ?? describeRecord(record);
   }
 
   get #goesToDeadLetters(): string {
+    if (this.#options.rules !== undefined) return "will be dead";
     return `will be moved to the topic "${this.#options.topic}.${this.#options.group}.dead"`;
   }
 
@@ -710,14 +716,14 @@ export class Worker {
     const { record, startedMs } = handling;
     const nowMs = this.#ports.clock.monotonic();
     if (nowMs >= held.deadlineMs) {
-      const message = `the lease on ${describeRecord(record)} could not be extended in time`;
+      const message = `the lease on ${this.#describe(record)} could not be extended in time`;
       handling.abort(new ProglogError("LEASE_LOST", message));
     }
     if (this.#options.timeoutMs !== undefined) return;
     const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
-    const message = `the handler for ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s; the record stays leased until the handler returns. If the handler is stuck, set timeoutMs in run()`;
+    const message = `the handler for ${this.#describe(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s; the record stays leased until the handler returns. If the handler is stuck, set timeoutMs in ${this.#options.rules === undefined ? "run()" : "work()"}`;
     this.#problems.reportRecordError(
       new ProglogError("DEADLINE_EXCEEDED", message),
       record,
