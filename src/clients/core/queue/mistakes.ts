@@ -1,7 +1,8 @@
 /** Checks the names of options, and translates those of BullMQ, which JavaScript programs pass out of habit. */
 import { didYouMean, rejected } from "#base";
-import { mustBe } from "../worker/options.ts";
+import { checkRetries, mustBe } from "../worker/options.ts";
 import { type QueueContext, reportIgnored } from "./ports.ts";
+import type { AddOptions } from "./types.ts";
 
 export type Names = Readonly<Record<string, true>>;
 
@@ -75,4 +76,15 @@ export function checkNotNamed(data: unknown, rest: readonly unknown[], known: Na
   throw rejected(
     `add() takes (data, options), not (name, data)${field}: jobs have no name, so put it into the data, or use one queue for each kind of job`,
   );
+}
+
+/** Like `checkRetries`, but recognises BullMQ's `backoff: 1000` and `backoff: { type, delay }`. */
+export function checkQueueRetries(retries: Pick<AddOptions, "attempts" | "backoff">): void {
+  const backoff = Object(retries.backoff) as object;
+  if (typeof retries.backoff === "number" || "type" in backoff || "delay" in backoff) {
+    throw rejected(
+      "backoff must be { delayMsMin, delayMsMax }: the delay doubles from the first to the second, so for a fixed delay, set both to the same value",
+    );
+  }
+  checkRetries(retries);
 }

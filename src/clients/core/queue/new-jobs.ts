@@ -9,9 +9,9 @@ import {
 } from "#base";
 import type { ProducerRecord } from "#base";
 import type { Delivery } from "../worker/consumer-types.ts";
-import { ATTEMPTS_MAX, checkRetries, mustBe } from "../worker/options.ts";
+import { ATTEMPTS_MAX, mustBe } from "../worker/options.ts";
 import { newId } from "./job-ids.ts";
-import type { Names } from "./mistakes.ts";
+import { checkQueueRetries, type Names } from "./mistakes.ts";
 import { type QueueContext, reportIgnored } from "./ports.ts";
 import type { AddOptions, Backoff } from "./types.ts";
 
@@ -64,7 +64,7 @@ function retryHeaders(
   attempts: number | undefined,
   backoff: Backoff | undefined,
 ): Record<string, string> {
-  checkRetries({ attempts, backoff });
+  checkQueueRetries({ attempts, backoff });
   const { delayMsMin = "", delayMsMax = "" } = backoff ?? {};
   const range = `${delayMsMin}-${delayMsMax}`;
   return {

@@ -9,7 +9,6 @@ import { GroupConsumer } from "../worker/group-consumer.ts";
 import {
   ATTEMPTS_MAX,
   checkFunction,
-  checkRetries,
   checkWhole,
   CONSUMER_OPTIONS,
   mustBe,
@@ -19,7 +18,7 @@ import {
 import type { WorkerPorts } from "../worker/ports.ts";
 import type { RetryLimits, RetryRules } from "../worker/retry-rules.ts";
 import { HandledJob, positionOf } from "./active-job.ts";
-import { checkQueueOptions } from "./mistakes.ts";
+import { checkQueueOptions, checkQueueRetries } from "./mistakes.ts";
 import { retriesOf } from "./new-jobs.ts";
 import { type QueueContext, reportIgnored } from "./ports.ts";
 import type { ActiveJob, FailedJob, QueueWorker, WorkOptions } from "./types.ts";
@@ -35,7 +34,7 @@ export function startWorker<Data>(
   checkQueueOptions(queue, "work()", options, OPTIONS);
   const { attempts = limits.attemptsDefault, backoff, onError, onDead, from, order } = options;
   const range = typeof backoff === "function" ? undefined : backoff;
-  checkRetries({ attempts, backoff: range });
+  checkQueueRetries({ attempts, backoff: range });
   if (onError !== undefined) checkFunction("onError", onError);
   if (onDead !== undefined) checkFunction("onDead", onDead);
   if (from !== undefined && from !== "start") {
