@@ -57,3 +57,18 @@ test("the commands find, move, release and cancel pending records, and say what 
   assert.match(await run("topic truncate jobs"), new RegExp(`jobs still has ${left}`));
   assert.match(await run("topic delete jobs"), new RegExp(`deleted with it: ${left}`));
 });
+
+test("the commands reject a delayed job's job id, and name the id that works", async () => {
+  await using server = await startTestServer({ topics: ["jobs"] });
+  const cli = (args: string) => runCli(["topic", ...args.split(" "), "--address", server.address]);
+  const jobs = server.client().topic("jobs");
+  const { id } = await jobs.produce({ value: "pay" }, { jobId: "cart-7", delayMs: 3_600_000 });
+
+  for (const command of ["pending", "release", "cancel"]) {
+    const { code, stderr } = await cli(`${command} jobs cart-7`);
+    assert.equal(code, 1, command);
+    assert.ok(stderr.includes(`needs the id of its record: use ${id}`), stderr);
+  }
+  assert.match((await cli(`cancel jobs ${id}`)).stdout, /it was removed/);
+  assert.equal((await cli("cancel jobs cart-7")).code, 0);
+});

@@ -118,7 +118,10 @@ async function show(
 ): Promise<void> {
   await using client = connectTo(context, options);
   const record = await client.topic(name).pending(id, { signal: context.signal });
-  if (record === undefined) throw notPending(name, id);
+  if (record === undefined) {
+    await rejectJobId(context, client, name, id);
+    throw notPending(name, id);
+  }
   const { jobId, at, partition, cron, timeZone, overlap, problem, timestampMs } = record;
   const facts = { id, jobId, at, partition, cron, timeZone, overlap, problem, timestampMs };
   context.print({ ...facts, ...contentToJson(record) }, textOf(record));
@@ -169,6 +172,7 @@ async function reschedule(
   if (time === undefined) throw invalid("the new time is missing: specify --delay or --at");
   await using client = connectTo(context, options);
   if (!(await client.topic(name).reschedule(id, { ...time, signal: context.signal }))) {
+    await rejectJobId(context, client, name, id);
     throw notPending(name, id);
   }
   if (delayMs === 0) context.print({ topic: name, released: id }, `${printable(id)} was released`);
@@ -190,12 +194,31 @@ async function cancel(
     await topic.cancel(id, { signal });
     return undefined;
   });
+  if (wasPending === false) await rejectJobId(context, client, name, id);
   const outcome = wasPending
     ? ": it was removed"
     : ": it was already appended or cancelled, or the id is wrong";
   context.print(
     { topic: name, cancelled: id, wasPending },
     `${printable(id)} is ${wasPending ? "no longer" : "not"} pending in ${name}${wasPending === undefined ? "" : outcome}`,
+  );
+}
+
+/** Throws if `jobId` names a delayed job. That job is still pending, so it must not be reported as gone. */
+async function rejectJobId(
+  { signal }: Context,
+  client: Client,
+  name: string,
+  jobId: string,
+): Promise<void> {
+  // The lookup is only a hint. It fails without the permission `consume`, and on release 0.8.0.
+  const job = await client
+    .topic(name)
+    .pending({ jobId }, { signal })
+    .catch(() => undefined);
+  if (job === undefined) return;
+  throw invalid(
+    `${printable(jobId)} is the job id of a delayed job in ${name}, but this command needs the id of its record: use ${printable(job.id)}`,
   );
 }
 

@@ -108,7 +108,9 @@ export function define(command: Command, run: Run): void {
       "after",
       "\nThis cannot be undone. Running jobs and schedules are left alone.\nDelayed jobs are cancelled for all groups, which needs the produce permission.",
     );
-  withJob(add("retry", "redrive a dead job, or run a retrying one now", changing(retry)));
+  withJob(
+    add("retry", "redrive a dead job, or run a retrying or postponed one now", changing(retry)),
+  );
 }
 
 async function list(
