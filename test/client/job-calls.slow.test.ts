@@ -212,7 +212,7 @@ for (const kind of ["node", "browser"] as const) {
   });
 
   test(`${kind}: jobs of all priorities are counted and cancelled by state`, async (t) => {
-    const { client, jobs, drain } = await start(t, kind, { priorities: true });
+    const { client, jobs, drain, list } = await start(t, kind, { priorities: true });
     await client.createGroup(GROUP, { topic: "jobs" });
     await jobs.produce(JOB, { jobId: "dead" });
     await drain(() => assert.fail());
@@ -231,6 +231,7 @@ for (const kind of ["node", "browser"] as const) {
     for (const jobId of ["low", "later"]) await jobs.produce(JOB, { jobId });
     assert.deepEqual(await drain(), ["low", "later"]);
     await assert.rejects(jobs.cancelJobs(GROUP, { state: "active" as never }), /must be one of/);
+    await assert.rejects(list("delayed" as never), /use { state: "waiting", only: "delayed" }/);
     await assert.rejects(jobs.cancelJobs("typo", { state: "delayed" }), { code: "UNKNOWN_GROUP" });
   });
 

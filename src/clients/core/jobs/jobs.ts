@@ -152,8 +152,11 @@ export class JobCalls {
     checkConsumerName(group);
     const { state, search, only } = options;
     if (!LISTED_STATES.includes(state)) {
+      // `jobCounts` and `cancelJobs` have the state "delayed", so callers expect it here too.
+      const fix =
+        (state as string) === "delayed" ? ': use { state: "waiting", only: "delayed" }' : "";
       throw invalid(
-        `state must be one of ${LISTED_STATES.join(", ")}, not ${describeValue(state)}`,
+        `state must be one of ${LISTED_STATES.join(", ")}, not ${describeValue(state)}${fix}`,
       );
     }
     if (search !== undefined && typeof search !== "string") {
