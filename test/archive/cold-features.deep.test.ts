@@ -100,6 +100,28 @@ test("schemas and delayed records of cold segments need no store", async (t) => 
   assert.equal(agent.replica.tiering.fetches, 0);
 });
 
+test("finished jobs of cold segments are listed in the order of their appends", async (t) => {
+  const names = Array.from({ length: 12 }, (_, n) => `job ${n}`);
+  const { restart } = await coldServer(t, async (client) => {
+    await client.createTopic("wide", { partitions: 3 });
+    for (const [n, key] of names.entries()) {
+      await client.topic("wide", { partition: (n * n) % 3 }).produce({ value: key + LARGE });
+    }
+    await client
+      .topic("wide")
+      .consumer("g", { follow: false })
+      .run(() => undefined);
+  });
+  const agent = await restart();
+  await using client = connect(agent.rpcAddress);
+  const listed: unknown[] = [];
+  for await (const { record } of client.topic("wide").jobs("g", { state: "finished" })) {
+    listed.push(record?.text().replace(LARGE, ""));
+  }
+  assert.deepEqual(listed, names.toReversed());
+  assert.ok(agent.replica.tiering.fetches > 0);
+});
+
 test("the reads of one subject leave room for the fetches of another", async (t) => {
   const offsets = Array.from({ length: 2 * fetchesMax }, (_, offset) => offset);
   const { servers, store, restart } = await coldServer(t, async (client) => {

@@ -1,8 +1,15 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { CONSUMER_ORDERS, limits as baseLimits, seededRandom } from "#base";
+import {
+  asTransactional,
+  CONSUMER_ORDERS,
+  encodeBatch,
+  limits as baseLimits,
+  seededRandom,
+} from "#base";
 import type { ListedJob } from "#base";
 import { findPartition } from "#server/service";
+import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { CALLER, cancelAll, listAll } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
@@ -96,6 +103,55 @@ for (const order of CONSUMER_ORDERS) {
       assert.ok((page?.readBytes ?? Infinity) < 1_000);
     }));
 }
+
+for (const partitions of [1, 2]) {
+  test(`a compacted topic lists the records that have survived (${partitions} partitions)`, () =>
+    withRig(async (rig) => {
+      for (const batch of [["a", "b", "a"], ["c"], ["d", "c", "c", "d"]]) await rig.produce(batch);
+      await drain(rig);
+      const { replica } = rig;
+      await replica.appends.changeTopic({
+        kind: "set",
+        name: KEY.topic,
+        settings: COMPACT_AT_ONCE,
+      });
+      await compactWhole(replica, KEY.topic);
+      await rig.produce(["e"], partitions - 1);
+      await rig.failOver();
+      await drain(rig);
+      for (const limit of [1, 100]) {
+        assert.deepEqual(await finished(rig, { limit }), ["e", "d", "c", "a", "b"]);
+      }
+    }, partitions));
+}
+
+test("markers, aborted records and open transactions are not listed", () =>
+  withRig(async (rig) => {
+    const { transactions, appends } = rig.replica;
+    const transact = async (value: string, partition: number, commit?: boolean): Promise<void> => {
+      const transactionalId = value;
+      const producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
+      const stamp = { ...producer, sequence: 0 };
+      const batch = asTransactional(encodeBatch([{ value: bytes(value) }], { stamp, nowMs: 1 }));
+      const transaction = { transactionalId, addsPartition: true };
+      const to = { topic: KEY.topic, partition };
+      await appends.appendBatch(batch, { to, transaction, adoptsProducer: true });
+      if (commit === undefined) return;
+      await transactions.end({ transactionalId, producer, commit, raisesEpoch: true }, {});
+    };
+    await transact("first", 0, true);
+    await transact("aborted", 1, false);
+    await transact("second", 1, true);
+    await rig.produce(["third"]);
+    await transact("aborted last", 0, false);
+    await transact("open", 1);
+    await rig.produce(["behind"], 1);
+    await drain(rig);
+    await rig.failOver();
+    for (const limit of [1, 100]) {
+      assert.deepEqual(await finished(rig, { limit }), ["third", "second", "first"]);
+    }
+  }, 2));
 
 test("a page reads a bounded amount, however many dead jobs precede the next finished one", (t) =>
   withRig(async (rig) => {
