@@ -26,7 +26,7 @@ import * as limits from "./limits.ts";
 import { markUnknown } from "./outcomes.ts";
 import { indexAt } from "./records.ts";
 import type { Budget, KeyRange, SourceRecords } from "./records.ts";
-import { scanFor } from "./scanner.ts";
+import { furthestBehind, scanFor } from "./scanner.ts";
 import type { Group, Lane, Source } from "./state.ts";
 
 /** The circumstances of one entry. */
@@ -260,12 +260,6 @@ function mayHideRecords({ group }: Source): boolean {
 
 function byOffset(one: Queued, other: Queued): number {
   return one.offset - other.offset;
-}
-
-function furthestBehind({ behind }: Source): Lane | undefined {
-  let furthest: Lane | undefined;
-  for (const lane of behind) if (lane.scanFrom < (furthest?.scanFrom ?? Infinity)) furthest = lane;
-  return furthest;
 }
 
 /** The records in [`from`, `to`) that belong to a lane, but whose offsets are not in memory. All are waiting. */

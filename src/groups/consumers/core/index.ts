@@ -65,6 +65,7 @@ export {
 } from "./redrive.ts";
 export { awaitsMark, dueLettersEnd, hasReadTo, markRedrive } from "./redrive-marks.ts";
 export { hasDueLetters } from "./early-letters.ts";
+export { scanAll } from "./scanner.ts";
 export { blockerOfIds } from "./running-ids.ts";
 export { applyResult, deferResult, doom, restartLease, type Verdict } from "./results.ts";
 export {

@@ -7,7 +7,7 @@ import * as limits from "./limits.ts";
 import { numbersIn } from "./ranges.ts";
 import { NO_KEY } from "./records.ts";
 import { markRedrive } from "./redrive-marks.ts";
-import { chooseLetters, onlyChosen } from "./redrive.ts";
+import { chooseLetters, onlyChosen, redriveBehind } from "./redrive.ts";
 import { LANE_LIMITS } from "./state.ts";
 import { Fixture } from "./testing/fixture.ts";
 
@@ -132,6 +132,21 @@ for (const isShared of [false, true]) {
     assert.deepEqual([names.slice(0, 2), names.length], [["r0", "r1"], 102]);
   });
 }
+
+test("a letter without a key is redriven although a later key has too many letters to list", () => {
+  const queue = new Queue("key");
+  queue.letters.keys.fill(7, 1);
+  queue.laneLimits = { ...LANE_LIMITS, laneOffsetsMax: 2 };
+  queue.failOver();
+  const [running] = queue.redrive(1, 5).lease() as [Offered];
+  assert.equal(queue.group.dead.behind.size, 1);
+  assert.ok(redriveBehind(queue.group, 0, NO_KEY));
+  queue.commit();
+  queue.failOver();
+  assert.equal(queue.drain(), "L0");
+  queue.report(running);
+  assert.equal(queue.drain(), "L2 L3 L4");
+});
 
 test("an urgent letter behind many others runs although redrives keep coming", () => {
   const queue = new Queue("none", true, 120);

@@ -3,6 +3,7 @@ import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isUnstarted } from "./early-letters.ts";
+import { wantedIn } from "./job-states.ts";
 import {
   canInsert,
   dropLane,
@@ -44,11 +45,7 @@ export function settledOf({ choice, dead }: Group): Ranges {
  * the selected dead letters. Cancelled offsets are excluded.
  */
 export function wantedBelow(source: Source, to: number): Ranges {
-  const { choice, dead } = source.group;
-  const chosen = source === dead ? choice?.redriven : undefined;
-  const wanted = within(chosen ?? [{ from: 0, to }], source.cursor, to);
-  const cancelled = source.cancelled?.within(source.cursor, to);
-  return cancelled === undefined ? wanted : without(wanted, cancelled);
+  return wantedIn(source, source.cursor, to);
 }
 
 /**
@@ -113,8 +110,9 @@ export function redriveBehind(group: Group, offset: number, keyHash: number): bo
     shared === undefined
       ? hasCapacityForLane(group) && mayOpenEarly(group)
       : canInsert(shared, offset);
-  // Deselect the finished letters. Those with the same key would otherwise seem to belong to the new lane.
-  const running = fits ? unfinishedIn(group, before.redriven) : undefined;
+  if (!fits) return false;
+  // Deselect the finished letters. That is essential only for a key, whose letters would seem to belong to the lane.
+  const running = unfinishedIn(group, before.redriven) ?? (key < 0 ? before.redriven : undefined);
   if (running === undefined) return false;
   const choice = {
     settled: unionOf(...before.settled, rangeOf(offset)),

@@ -33,6 +33,25 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
   return true;
 }
 
+export function furthestBehind({ behind }: Source): Lane | undefined {
+  let furthest: Lane | undefined;
+  for (const lane of behind) if (lane.scanFrom < (furthest?.scanFrom ?? Infinity)) furthest = lane;
+  return furthest;
+}
+
+/** Scans for the offsets of all lanes that are behind, until it needs a read or a lane cannot hold more. */
+export function scanAll(source: Source, records: SourceRecords, budget: Budget): void {
+  const { behind, group } = source;
+  while (budget.steps > 0 && group.context.changes.hasCapacity) {
+    const lane = furthestBehind(source);
+    if (lane === undefined) return;
+    const { scanFrom } = lane;
+    budget.steps -= behind.size;
+    if (!scanFor(lane, records, budget)) return;
+    if (behind.has(lane) && lane.scanFrom === scanFrom) return;
+  }
+}
+
 /**
  * Marks the outcomes of deleted or erased records as unknown before the scan moves past them. Otherwise they would be
  * reported as successful. Scanning `range` can advance any lane in `Source.behind`, so all those lanes are checked.

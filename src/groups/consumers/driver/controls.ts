@@ -11,6 +11,7 @@ import {
   chooseLetters,
   markRedrive,
   redriveBehind,
+  scanAll,
   settledOf,
   within,
 } from "#groups/consumers/core";
@@ -18,6 +19,7 @@ import type { Group } from "#groups/consumers/core";
 import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
+import { letterScanStepsMax } from "./jobs/limits.ts";
 import { lettersOf } from "./dead-topics.ts";
 import { tryLevel } from "./levels.ts";
 import { countLetters, partitionsOf } from "./progress.ts";
@@ -69,6 +71,10 @@ export function redriveLetter(
 ): boolean {
   if (ownLetters(groups, group) === undefined) return false;
   if (within(settledOf(group), offset, offset + 1).length > 0) return false;
+  // Redriving an earlier letter needs the offsets of the unfinished ones, which a new leader does not have yet.
+  if (offset < group.dead.cursor && group.dead.behind.size > 0) {
+    scanAll(group.dead, groups.use(group).records.of(group.dead), { steps: letterScanStepsMax });
+  }
   if (!redriveBehind(group, offset, keyHash)) {
     return (
       settleLetters(groups, group, { redrive: [{ from: offset, to: offset + 1 }] }).redriven > 0

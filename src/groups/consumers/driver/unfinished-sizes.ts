@@ -28,6 +28,7 @@ export class UnfinishedSizes {
   readonly #cache: RecordCache;
   /** The least recently measured source comes first. */
   readonly #measurements = new Map<Source, Measurement>();
+  /** The number of known sizes, plus one for each source. */
   #sizeCount = 0;
   /** The earliest time of the next run of reads. Infinity during one, because they are not urgent enough to overlap. */
   #readAtMs = 0;
@@ -83,7 +84,9 @@ export class UnfinishedSizes {
   }
 
   #forget(source: Source): void {
-    this.#sizeCount -= 1 + (this.#measurements.get(source)?.sizes.size ?? -1);
+    const measurement = this.#measurements.get(source);
+    if (measurement === undefined) return;
+    this.#sizeCount -= 1 + measurement.sizes.size;
     this.#measurements.delete(source);
   }
 

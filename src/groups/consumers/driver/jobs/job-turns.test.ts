@@ -57,6 +57,25 @@ for (const mayRise of [true, false]) {
     }));
 }
 
+test("a new leader retries a dead job although later letters of another key are retrying", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b", "b"]);
+    await rejectAll(rig, 3);
+    await Promise.all([retry(rig, 1), retry(rig, 2)]);
+    await rig.report(resultOf(await rig.leaseOne(WAITING), "fail", { delayMs: 600_000 }));
+    assert.deepEqual(await rig.lease(), []);
+    await rig.failOver();
+    assert.equal((await rig.consumers.jobs()).groupOf(KEY)?.dead.behind.size, 1);
+    let result: unknown;
+    void retry(rig, 0).then(
+      (value) => (result = value),
+      (error: unknown) => (result = error),
+    );
+    await rig.until(() => result !== undefined, 1);
+    assert.equal(result, true);
+    assert.equal(textOf((await rig.leaseOne(WAITING)).records[0]?.value), "a");
+  }));
+
 test("redriven jobs with one id take turns, also after a leader change", () =>
   withRig(async (rig) => {
     await rig.produce([withId("a"), withId("a")]);
