@@ -152,6 +152,7 @@ for (const kind of ["node", "browser"] as const) {
       ["add", [mail, { id: "" }], /id must be a string of 1 to 256 bytes/],
       ["add", [undefined], /JSON cannot represent/],
       ["addAll", [[{ data: mail }, { name: "welcome", data: mail }]], /jobs have no name/],
+      ["addAll", [[mail]], /takes \[\{ data, \.\.\.options \}\]/],
       ["work", [() => undefined, { limiter: {} }], /use ratePerSecond/],
       ["work", [() => undefined, { concurrency: 1_001 }], /concurrency must be/],
       ["schedule", ["a", { pattern: "@daily" }, { data: mail }], /\(id, data, \{ cron \}\)/],
@@ -162,6 +163,7 @@ for (const kind of ["node", "browser"] as const) {
       const call = async () => await loose[method](...given);
       await assert.rejects(call, { code: "INVALID_ARGUMENT", message });
     }
+    await assert.rejects(client.queue("mail", { attempts: 3 } as never), /to work\(\)/);
     assert.deepEqual(await queue.counts(), NONE);
     // The warning comes once, but each test must fail.
     for (let round = 0; round < 2; round++) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import type { HttpLog } from "../../src/clients/browser/index.ts";
-import { type Client, json, type Queue } from "../../src/clients/node/index.ts";
+import { type AddOptions, type Client, json, type Queue } from "../../src/clients/node/index.ts";
 
 interface Mail {
   readonly to: string;
@@ -57,6 +57,8 @@ async function habits(mail: Queue<Mail>, texts: Queue<string>, untyped: Queue): 
   await untyped.add("welcome", {}, { attempts: 3 });
   // @ts-expect-error The option is `id`.
   await mail.add(MAIL, { jobId: "ada" });
+  // The compiler prints the expected type, which therefore names the equivalent.
+  "not an option: use id" satisfies AddOptions["jobId"];
   // @ts-expect-error The option is `delayMs`.
   await mail.add(MAIL, { delay: 1_000 });
   // @ts-expect-error Priorities are words.

@@ -7,6 +7,7 @@ import type { AddOptions } from "./types.ts";
 export type Names = Readonly<Record<string, true>>;
 
 const USE_SCHEDULE = "use schedule(id, data, { cron })";
+const USE_WORK = "pass attempts and backoff to work()";
 const USE_RETENTION = "set the retention of finished jobs with queue(name, { retention })";
 
 const EQUIVALENTS: ReadonlyMap<string, string> = new Map(
@@ -27,7 +28,9 @@ const EQUIVALENTS: ReadonlyMap<string, string> = new Map(
     lockDuration: "use leaseMs",
     autorun: "use concurrency: 0, and assign worker.concurrency later",
     connection: "a queue uses the connection of its client",
-    defaultJobOptions: "pass attempts and backoff to work()",
+    defaultJobOptions: USE_WORK,
+    attempts: USE_WORK,
+    backoff: USE_WORK,
     removeOnComplete: USE_RETENTION,
     removeOnFail:
       'discard dead jobs with cancelAll({ state: "dead" }), or set a retention on their topic',
@@ -76,6 +79,12 @@ export function checkNotNamed(data: unknown, rest: readonly unknown[], known: Na
   throw rejected(
     `add() takes (data, options), not (name, data)${field}: jobs have no name, so put it into the data, or use one queue for each kind of job`,
   );
+}
+
+/** Recognises `addAll([data])`, whose fields would otherwise be reported as misspelled options. */
+export function checkHasData(job: unknown): void {
+  if (typeof job === "object" && job !== null && "data" in job) return;
+  throw rejected("addAll() takes [{ data, ...options }], but one of its jobs has no data");
 }
 
 /** Like `checkRetries`, but recognises BullMQ's `backoff: 1000` and `backoff: { type, delay }`. */

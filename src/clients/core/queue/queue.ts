@@ -19,7 +19,7 @@ import { isTemporary } from "../temporary-failure.ts";
 import { outputCodecs } from "../worker/output-codecs.ts";
 import { HandledJob } from "./active-job.ts";
 import { givenId, idOf, referenceOfId } from "./job-ids.ts";
-import { checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
+import { checkHasData, checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
 import { fieldsOf, JOB_OPTIONS, type JobFields } from "./new-jobs.ts";
 import { contexts, type QueueContext } from "./ports.ts";
 import type {
@@ -144,6 +144,7 @@ export class Queue<Input = unknown, Output = Input> {
       // The caller may change its array while this call waits for the server.
       for (const job of Array.from(jobs)) {
         if (changes.length === limits.scheduleChangesMax) await flush();
+        checkHasData(job);
         this.#check("addAll()", job, ITEM_OPTIONS);
         const fields = fieldsOf(queue, job);
         const value = queue.codec.encode(job.data);

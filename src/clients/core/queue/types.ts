@@ -37,8 +37,25 @@ export interface Backoff {
   readonly delayMsMax?: number | undefined;
 }
 
+/** The compiler prints these texts as the expected type, so that its error names the equivalent. */
+export interface BullMqAdvice {
+  readonly jobId: "not an option: use id";
+  readonly delay: "not an option: use delayMs";
+  readonly repeat: "not an option: use schedule(id, data, { cron })";
+  readonly removeOnComplete: "not an option: use queue(name, { retention })";
+  readonly removeOnFail: "not an option: discard dead jobs with cancelAll()";
+  readonly name: "not an option: put the name into the data";
+  readonly opts: "not an option: put the options beside data";
+  readonly pattern: "not an option: use cron";
+  readonly every: "not an option: use cron";
+  readonly tz: "not an option: use timeZone";
+  readonly limiter: "not an option: use ratePerSecond";
+}
+
 /** Makes BullMQ's options type errors, even in an object that is not a literal. */
-export type WithoutBullMq<Name extends string> = { readonly [Each in Name]?: never };
+export type WithoutBullMq<Name extends keyof BullMqAdvice> = {
+  readonly [Each in Name]?: BullMqAdvice[Each];
+};
 
 /** The options of one job. */
 export interface AddOptions extends WithoutBullMq<
