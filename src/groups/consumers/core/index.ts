@@ -58,6 +58,7 @@ export { includes, unionOf, within, without } from "./ranges.ts";
 export {
   chooseLetters,
   isRedriving,
+  lettersBehind,
   onlyChosen,
   redriveBehind,
   settledOf,

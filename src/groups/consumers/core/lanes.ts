@@ -69,9 +69,9 @@ export function isCancelledIn(lane: Lane, offset: number): boolean {
   return knownBelow(lane, offset + 1) === knownBelow(lane, offset);
 }
 
-export function hasCapacityForLane({ laneCount, context, owner }: Group): boolean {
-  if (laneCount < limits.groupLanesMin) return true;
-  return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
+export function hasCapacityForLane({ laneCount, context, owner }: Group, more = 1): boolean {
+  if (laneCount + more <= limits.groupLanesMin) return true;
+  return laneCount + more <= context.limits.groupLanesMax && context.lanes.admits(owner, more);
 }
 
 /**

@@ -24,6 +24,11 @@ export const shortErrorBytesMax = 256;
 /** Groups track their redriven and discarded dead letters as offset ranges. This limits the total number of ranges. */
 export const allLetterRangesMax = 200_000;
 /**
+ * The most dead letters that one redrive puts into lanes behind a running one. Their lanes must fit into the part of a
+ * record that `stateEntryBytes` leaves free.
+ */
+export const placedLettersMax = 5_000;
+/**
  * The size of the redrive marks, per group and in total, as `numbersIn` counts it. Beyond that, neighbouring marks are
  * merged. Those of one group must fit into the part of a record that `stateEntryBytes` leaves free.
  */

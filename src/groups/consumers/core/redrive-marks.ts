@@ -99,8 +99,8 @@ export function hasLetters({ dead }: Group): boolean {
  * Whether another lane may be opened for a letter that may not be due. If such lanes used up the lane limit, the group
  * could never reach their marks.
  */
-export function mayOpenEarly({ dead, context }: Group): boolean {
-  return dead.lanes.size < context.limits.groupLanesMax / 2;
+export function mayOpenEarly({ dead, context }: Group, more = 1): boolean {
+  return dead.lanes.size + more - 1 < context.limits.groupLanesMax / 2;
 }
 
 /** Letters that are not due can use up their owner's share of the lanes, so the partitions always get a few. */

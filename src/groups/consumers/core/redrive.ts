@@ -29,6 +29,14 @@ export interface Letters {
   readonly topicId: number;
   readonly lowest: number;
   readonly end: number;
+  /** The key hashes of the letters that `lettersBehind` lists, by offset, if they have been read. */
+  readonly keyHashes?: ReadonlyMap<number, number> | undefined;
+}
+
+/** A letter below the cursor, and the key of the lane that it joins. */
+interface Placement {
+  readonly offset: number;
+  readonly key: number;
 }
 
 export interface LetterChange {
@@ -54,7 +62,7 @@ export function wantedBelow(source: Source, to: number): Ranges {
  */
 export function chooseLetters(
   group: Group,
-  { topicId, lowest, end }: Letters,
+  { topicId, lowest, end, keyHashes }: Letters,
   asked: LetterChange,
 ): LetterChange {
   const { dead, context } = group;
@@ -67,16 +75,17 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // To redrive a dead letter that the group has already read past, its cursor in the dead-letter topic must move back,
-  // which closes the open lanes. Reject this if one of them has begun its first letter. Moving the cursor back does not
-  // redeliver finished dead letters, because the group reads only the selected offsets.
-  const closed = first !== undefined && first < dead.cursor ? [...dead.lanes.values()] : [];
-  if (closed.some(hasBegun)) throw behindRedrive(group, first as number);
+  // To redrive a dead letter that the group has already read past, its cursor in the dead-letter topic moves back, which
+  // closes the open lanes. That does not redeliver finished dead letters, because the group reads only the selected
+  // offsets. If a lane has begun its first letter, the cursor stays, and the letters are put into lanes instead.
+  const passed = first !== undefined && first < dead.cursor ? [...dead.lanes.values()] : [];
+  const placed = passed.some(hasBegun) ? placementsOf(group, redrive, keyHashes) : [];
+  if (placed === undefined) throw behindRedrive(group, first as number);
   let unfinishedFrom = dead.cursor;
   for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
   const selected = group.choice?.redriven ?? settledOf(group);
   const running =
-    closed.length > 0 ? unfinishedIn(group, selected) : within(selected, unfinishedFrom, Infinity);
+    passed.length > 0 ? unfinishedIn(group, selected) : within(selected, unfinishedFrom, Infinity);
   if (running === undefined) throw behindRedrive(group, first as number);
   const choice = {
     settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
@@ -85,7 +94,8 @@ export function chooseLetters(
   checkCapacity(group, choice);
   setChoice(group, choice);
   markDiscarded(dead.outcomes, discard);
-  for (const lane of closed) {
+  for (const each of placed) place(group, each);
+  for (const lane of placed.length > 0 ? [] : passed) {
     dropLane(lane);
     context.changes.lane(lane);
   }
@@ -98,19 +108,29 @@ export function chooseLetters(
 }
 
 /**
- * Redrives one unsettled dead letter that is behind a running redrive, which `chooseLetters` rejects. Puts it into a
- * lane instead of moving the cursor back. Returns false, and changes nothing, if that is unnecessary or impossible.
+ * Lists the requested letters whose keys `chooseLetters` needs, because they are behind a running redrive. Empty if
+ * there are too many.
+ */
+export function lettersBehind(
+  group: Group,
+  asked: readonly GroupRange[],
+  lowest: number,
+): number[] {
+  const { lanes, cursor } = group.dead;
+  const behind = without(within(unionOf(...asked), lowest, cursor), settledOf(group));
+  return lanes.size === 0 ? [] : (offsetsIn(behind) ?? []);
+}
+
+/**
+ * Redrives one unsettled dead letter that is behind a running redrive. Puts it into a lane, which is cheaper than moving
+ * the cursor back. Returns false, and changes nothing, if that is unnecessary or impossible.
  */
 export function redriveBehind(group: Group, offset: number, keyHash: number): boolean {
   const { dead, context, choice: before } = group;
-  const key = laneKeyOf(group, offset, keyHash);
   if (before === undefined || offset >= dead.cursor || dead.lanes.size === 0) return false;
-  const shared = dead.lanes.get(key);
-  const fits =
-    shared === undefined
-      ? hasCapacityForLane(group) && mayOpenEarly(group)
-      : canInsert(shared, offset);
-  if (!fits) return false;
+  const [placed] = placementsOf(group, [rangeOf(offset)], new Map([[offset, keyHash]])) ?? [];
+  if (placed === undefined) return false;
+  const { key } = placed;
   // Deselect the finished letters. That is essential only for a key, whose letters would seem to belong to the lane.
   const running = unfinishedIn(group, before.redriven) ?? (key < 0 ? before.redriven : undefined);
   if (running === undefined) return false;
@@ -121,14 +141,53 @@ export function redriveBehind(group: Group, offset: number, keyHash: number): bo
   checkCapacity(group, choice);
   setChoice(group, choice);
   context.changes.group(group);
+  place(group, placed);
+  return true;
+}
+
+/** Finds a lane for each of the letters that is below the cursor. Undefined unless all of them fit. */
+function placementsOf(
+  group: Group,
+  letters: Ranges,
+  keyHashes: Letters["keyHashes"],
+): Placement[] | undefined {
+  const { dead, context } = group;
+  const offsets = offsetsIn(within(letters, 0, dead.cursor));
+  if (offsets === undefined) return undefined;
+  const placements: Placement[] = [];
+  const sizes = new Map<number, number>();
+  let newLanes = 0;
+  for (const offset of offsets) {
+    const keyHash = keyHashes?.get(offset);
+    if (keyHash === undefined) return undefined;
+    const key = laneKeyOf(group, offset, keyHash);
+    const lane = dead.lanes.get(key);
+    const size = sizes.get(key) ?? lane?.known ?? 0;
+    if (lane !== undefined && !canInsert(lane, offset)) return undefined;
+    if (size >= context.limits.laneOffsetsMax) return undefined;
+    if (size === 0) newLanes += 1;
+    sizes.set(key, size + 1);
+    placements.push({ offset, key });
+  }
+  const fits =
+    newLanes === 0 || (hasCapacityForLane(group, newLanes) && mayOpenEarly(group, newLanes));
+  return fits ? placements : undefined;
+}
+
+function place({ dead, context }: Group, { offset, key }: Placement): void {
+  const shared = dead.lanes.get(key);
   if (shared !== undefined) {
     insertRecord(shared, offset);
-    return true;
+    return;
   }
   const lane = openLane(dead, key, offset);
   context.changes.lane(lane);
   requeue(lane);
-  return true;
+}
+
+function offsetsIn(ranges: Ranges): number[] | undefined {
+  if (sizeOf(ranges) > limits.placedLettersMax) return undefined;
+  return ranges.flatMap(({ from, to }) => Array.from({ length: to - from }, (_, at) => from + at));
 }
 
 function hasBegun(lane: Lane): boolean {

@@ -6,7 +6,7 @@ import { LANE_LIMITS } from "#groups/consumers/core";
 import type { ConsumerChange } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
 import * as consumerLimits from "../core/limits.ts";
-import { DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
+import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 
 const HOUR_MS = 3_600_000;
@@ -109,6 +109,41 @@ test("a retry ends one wait, or more waits than fit into an entry", (t) =>
     assert.equal((await drain(rig, { maxLeases: 1_000 })).length, 999);
   }));
 
+test("one retrying letter does not keep the earlier ones from being redriven", () =>
+  withRig(async (rig) => {
+    await makeLetters(rig, ["a", "b", "a", "c", "d"]);
+    const letters = (await rig.read(DEAD_TOPIC)).map(({ key }) => textOf(key));
+    const retrying = letters.indexOf("c");
+    assert.ok(retrying > 0);
+    await change(rig, { redrive: at(retrying) });
+    await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: HOUR_MS }));
+    assert.equal((await change(rig, { redrive: at(1) })).redriven, 1);
+    await rig.failOver();
+    assert.equal(await rig.consumers.table?.redrive(KEY), 3);
+    await rig.failOver();
+    const others = [0, 1, 2, 3, 4].filter((offset) => offset !== retrying);
+    assert.deepEqual(
+      (await drain(rig)).sort(),
+      others.map((offset) => `dead ${offset}`),
+    );
+    await rig.pass(HOUR_MS);
+    assert.equal((await rig.leaseOne()).attempt, 2);
+  }));
+
+test("a redrive behind a running letter is rejected whole if it has too many letters", () =>
+  withRig(async (rig) => {
+    const count = consumerLimits.placedLettersMax + 1;
+    await makeLetters(rig, keys(count + 1));
+    await change(rig, { redrive: at(count) });
+    await rig.leaseOne();
+    await assert.rejects(async () => rig.consumers.table?.redrive(KEY), { code: "GROUP_IN_USE" });
+    assert.equal(rig.summary.deadRecords, count);
+    await change(rig, { discard: at(0) });
+    assert.equal(await rig.consumers.table?.redrive(KEY), count - 1);
+    await rig.failOver();
+    assert.equal(rig.summary.lagRecords, count);
+  }));
+
 for (const order of ["key", "partition", "none"] as const) {
   const runRecords = order === "partition" ? 10 : 1;
 
@@ -125,7 +160,10 @@ for (const order of ["key", "partition", "none"] as const) {
         [2, 1, 2, 4],
       );
       const leases = await rig.lease({ runRecords });
-      await assert.rejects(change(rig, { redrive: at(1), paused: true }), { code: "GROUP_IN_USE" });
+      if (order !== "none") {
+        const both = change(rig, { redrive: at(1), paused: true });
+        await assert.rejects(both, { code: "GROUP_IN_USE" });
+      }
       await rig.consumers.rewrite();
       await rig.failOver();
       await rig.report(

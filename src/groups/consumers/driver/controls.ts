@@ -6,9 +6,12 @@ import {
   REDRIVE_MARKS_LEVEL,
   reported,
 } from "#base";
-import type { ChangeGroupResponse } from "#base";
+import type { ChangeGroupResponse, GroupRange } from "#base";
 import {
   chooseLetters,
+  indexAt,
+  lettersBehind,
+  NO_KEY,
   markRedrive,
   redriveBehind,
   scanAll,
@@ -20,6 +23,8 @@ import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/servi
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
 import { letterScanStepsMax } from "./jobs/limits.ts";
+import { readChunk } from "./jobs/read-chunk.ts";
+import { chunkBytesMax } from "./limits.ts";
 import { lettersOf } from "./dead-topics.ts";
 import { tryLevel } from "./levels.ts";
 import { countLetters, partitionsOf } from "./progress.ts";
@@ -47,13 +52,15 @@ export function settleLetters(
   groups: ActiveGroups,
   group: Group,
   { redrive = [], discard = [] }: Pick<ConsumerChange, "redrive" | "discard">,
+  keyHashes?: ReadonlyMap<number, number>,
 ): Pick<ChangeGroupResponse, "redriven" | "discarded"> {
   const letters = redrive.length + discard.length === 0 ? undefined : ownLetters(groups, group);
   if (letters === undefined) return { redriven: 0, discarded: 0 };
   const { topics, observer } = groups.deps;
   const { topicId, lowestOffset: lowest, stableOffset: end } = letters;
+  if (keyHashes?.size) scanLetters(groups, group);
   const chosen = attempt(() =>
-    chooseLetters(group, { topicId, lowest, end }, { redrive, discard }),
+    chooseLetters(group, { topicId, lowest, end, keyHashes }, { redrive, discard }),
   );
   if (chosen instanceof ProglogError) throw reported(observer, chosen, group.owner);
   if (chosen.redrive.length > 0) markEnds(groups, group);
@@ -71,10 +78,7 @@ export function redriveLetter(
 ): boolean {
   if (ownLetters(groups, group) === undefined) return false;
   if (within(settledOf(group), offset, offset + 1).length > 0) return false;
-  // Redriving an earlier letter needs the offsets of the unfinished ones, which a new leader does not have yet.
-  if (offset < group.dead.cursor && group.dead.behind.size > 0) {
-    scanAll(group.dead, groups.use(group).records.of(group.dead), { steps: letterScanStepsMax });
-  }
+  if (offset < group.dead.cursor) scanLetters(groups, group);
   if (!redriveBehind(group, offset, keyHash)) {
     return (
       settleLetters(groups, group, { redrive: [{ from: offset, to: offset + 1 }] }).redriven > 0
@@ -82,6 +86,30 @@ export function redriveLetter(
   }
   markEnds(groups, group);
   return true;
+}
+
+/** Reads the keys that a redrive of these letters needs if later ones are running. */
+export async function readKeysBehind(
+  { cache, deps }: ActiveGroups,
+  group: Group,
+  asked: readonly GroupRange[],
+): Promise<ReadonlyMap<number, number>> {
+  const keyHashes = new Map<number, number>();
+  const log = lettersOf(deps.topics, group);
+  if (log?.topicId !== group.dead.redriveTopicId) return keyHashes;
+  const options = { readBytes: chunkBytesMax, sender: group.owner };
+  for (const offset of lettersBehind(group, asked, log.lowestOffset)) {
+    const chunk = await readChunk(cache, log, offset, options);
+    const at = chunk === undefined ? -1 : indexAt(chunk, offset);
+    keyHashes.set(offset, chunk?.offsets[at] === offset ? (chunk.keys[at] as number) : NO_KEY);
+  }
+  return keyHashes;
+}
+
+/** Redriving an earlier letter needs the offsets of the unfinished ones, which a new leader does not have yet. */
+export function scanLetters(groups: ActiveGroups, group: Group): void {
+  if (group.dead.behind.size === 0) return;
+  scanAll(group.dead, groups.use(group).records.of(group.dead), { steps: letterScanStepsMax });
 }
 
 /** The group's dead letters. Throws if a topic with that name exists, but is not the group's. */

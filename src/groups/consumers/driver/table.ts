@@ -26,6 +26,8 @@ import {
   findGroup,
   markEnds,
   ownLetters,
+  readKeysBehind,
+  scanLetters,
   settleLetters,
 } from "./controls.ts";
 import { LaneKeys } from "./lane-keys.ts";
@@ -141,14 +143,18 @@ export class OperatorTable implements ConsumerTable {
     const { core } = this.#groups;
     const known = this.#groups.find(key.group, key.topic);
     if (known !== undefined) await allowMarks(this.#groups, known);
+    const all = [{ from: 0, to: Infinity }];
+    const keyHashes = known && (await readKeysBehind(this.#groups, known, all));
     return this.#change(key, (group) => {
       const letters = ownLetters(this.#groups, group);
       if (letters === undefined) return 0;
+      if (keyHashes?.size) scanLetters(this.#groups, group);
       const count = core.redrive(
         group,
         letters.topicId,
         letters.lowestOffset,
         letters.stableOffset,
+        keyHashes,
       );
       if (count > 0) markEnds(this.#groups, group);
       return count;
@@ -162,6 +168,7 @@ export class OperatorTable implements ConsumerTable {
     if (retry !== undefined) laneAt(named, retry);
     await this.raiseLevel();
     if (request.redrive?.length) await allowMarks(this.#groups, named);
+    const keyHashes = await readKeysBehind(this.#groups, named, request.redrive ?? []);
     let lanes: Lane[] = [];
     let retried = 0;
     const retrySome = ({ context }: Group): void => {
@@ -172,7 +179,7 @@ export class OperatorTable implements ConsumerTable {
     const response = await this.#change(request, (group) => {
       if (retry !== undefined) lanes = [laneAt(group, retry)];
       if (retryAll) lanes = group.sources.flatMap((source) => [...source.lanes.values()]).reverse();
-      const counts = settleLetters(this.#groups, group, request);
+      const counts = settleLetters(this.#groups, group, request, keyHashes);
       if (paused !== undefined) this.#groups.core.setPaused(group, paused);
       retrySome(group);
       return { topic, paused: group.isPaused, ...counts };
