@@ -113,8 +113,8 @@ test("one retrying letter does not keep the earlier ones from being redriven", (
   withRig(async (rig) => {
     await makeLetters(rig, ["a", "b", "a", "c", "d"]);
     const letters = (await rig.read(DEAD_TOPIC)).map(({ key }) => textOf(key));
-    const retrying = letters.indexOf("c");
-    assert.ok(retrying > 0);
+    const retrying = letters.indexOf("d");
+    assert.ok(retrying > 2, "several letters are behind it");
     await change(rig, { redrive: at(retrying) });
     await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: HOUR_MS }));
     assert.equal((await change(rig, { redrive: at(1) })).redriven, 1);
