@@ -61,6 +61,11 @@ export class Leadership {
   /** Calls and commands that have been processed, and whose responses wait for a commit or a read barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**
+   * The command in the entry that is being appended. `close` leaves it to the outcome of that append, because even a
+   * deposed leader learns from its successor whether the entry was committed.
+   */
+  #appending: Command | undefined;
+  /**
    * Whether this leader has fenced off previous leaders by committing a record to the state topic. A deposed leader
    * running 0.4.0 forwards its appends to the new leader, where they could still succeed. Each append specifies its
    * expected offset, so such appends are rejected once this leader has written a record of its own.
@@ -152,13 +157,13 @@ export class Leadership {
     this.#requestRound();
   }
 
-  /** Rejects all outstanding worker calls and commands. Their changes may or may not have been committed. */
+  /** Rejects the outstanding calls and commands, except `#appending`. A worker's changes may have been committed. */
   close(error: ProglogError): void {
     if (this.#ended !== undefined) return;
     this.#ended = error;
     this.#timer?.cancel();
     for (const waiting of [this.#backlog.calls, this.#commands, ...this.#unconfirmed]) {
-      for (const { reject } of waiting) reject(error);
+      for (const each of waiting) if (each !== this.#appending) each.reject(error);
     }
     this.#runReads();
     this.jobs.close(error);
@@ -182,7 +187,9 @@ export class Leadership {
         (caught: unknown) => {
           const error = failureOf(caught);
           this.#options.session.fail(error);
-          this.delays.failed(error);
+          const outcome = appendFailure(error, this.#ended);
+          this.#appending?.reject(outcome);
+          this.delays.failed(outcome);
         },
       );
     });
@@ -229,10 +236,8 @@ export class Leadership {
     const waiting: Pick<Call, "reject">[] = [];
     this.#unconfirmed.add(waiting);
     const command = this.#commands.shift();
-    if (command !== undefined) {
-      waiting.push(command);
-      settles.push(settleOf(command));
-    }
+    if (command !== undefined) waiting.push(command);
+    const settleCommand = command && settleOf(command);
     try {
       round.run(this.#backlog);
     } finally {
@@ -242,6 +247,7 @@ export class Leadership {
     for (const response of round.responses) settles.push(this.#settleOf(response, lags));
     const settle = (): void => {
       this.#unconfirmed.delete(waiting);
+      settleCommand?.();
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
@@ -262,12 +268,17 @@ export class Leadership {
       // erased while a worker is still processing it.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       const batches = round.attachments.batches(wallMs);
+      this.#appending = command;
       const appended = await log.append(record, kept.map(recordOfError), batches);
+      this.#appending = undefined;
       this.groups.dying.clear();
       this.#reporter.committed(reports);
       this.groups.counters.committed(reports);
       this.delays.committed((attachment) => round.attachments.offsetOf(attachment, appended));
-      if (this.#hasEnded()) return;
+      if (this.#hasEnded()) {
+        settleCommand?.();
+        return;
+      }
       this.#isFenced = true;
       this.#options.onCommit();
       this.#rewriter.afterCommit();
@@ -393,6 +404,17 @@ export class Leadership {
 function settleOf({ run, resolve, reject }: Command): () => void {
   const result = attempt(run);
   return () => (result instanceof ProglogError ? reject(result) : resolve(result));
+}
+
+/**
+ * The error for the calls in an entry whose append has failed with `cause`. Servers and clients repeat a call after
+ * `NOT_LEADER`, so that code is replaced if the entry may have been appended.
+ */
+function appendFailure(cause: ProglogError, ended: ProglogError = cause): ProglogError {
+  const { code, message, details } = ended;
+  return code === "NOT_LEADER" && cause.notAppended
+    ? new ProglogError(code, message, { details, notAppended: true })
+    : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
 }
 
 /**

@@ -340,15 +340,8 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** Rejects the calls that were waiting for an entry whose append failed with `cause`. Call `close` before this. */
-  failed(cause: ProglogError): void {
-    const { code, message, details } = this.topics.closed ?? cause;
-    const isRejected = code === "NOT_LEADER" && cause.notAppended;
-    // Clients take `NOT_LEADER` to mean that nothing was appended. If the entry may have been appended, report
-    // `UNAVAILABLE` instead.
-    const error = isRejected
-      ? new ProglogError(code, message, { details, notAppended: true })
-      : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
+  /** Rejects the calls that were waiting for an entry whose append has failed. Call `close` before this. */
+  failed(error: ProglogError): void {
     for (const [call] of this.#decided.splice(0)) call.reject(error);
   }
 

@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { TestContext } from "node:test";
 import { CONSUMER_ORDERS, CONSUMERS_TOPIC, ProglogError } from "#base";
 import type { JobReport } from "#base";
 import { Delays } from "../delays/delays.ts";
 import { later, released, send } from "../testing/delays.ts";
-import { CALLER, cancelAll, statesOf } from "../testing/jobs.ts";
+import { CALLER, cancelAll, die, statesOf } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
+import type { Rig } from "../testing/rig.ts";
 import type { JobChanger } from "./job-changes.ts";
 
 const OUTPUTS = { outputs: [{ topic: "mail", record: { value: bytes("x") } }] };
@@ -252,4 +254,53 @@ test("progress belongs to one attempt of one job, and is not stored", () =>
     await report(1, "80");
     assert.equal(await progressOf(1), undefined);
     assert.equal(jobs.groupOf(KEY)?.context.progressChars.total, 0);
+  }));
+
+/** The leader is deposed while it appends its next entry. `append` stores that entry. */
+function deposeDuringAppend<Result>(
+  t: TestContext,
+  rig: Rig,
+  outcome: (append: () => Promise<Result>) => Promise<Result>,
+): void {
+  const append = rig.topics.appendAll.bind(rig.topics) as (...all: unknown[]) => Promise<Result>;
+  const deposed = (...all: unknown[]): Promise<Result> => {
+    rig.consumers.close();
+    return outcome(() => append(...all));
+  };
+  t.mock.method(rig.topics, "appendAll", deposed, { times: 1 });
+}
+
+test("a deposed leader reports a cancellation that is committed", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    await rig.work();
+    await cancelAll(rig, 0);
+    deposeDuringAppend(t, rig, (append) => append());
+    assert.deepEqual(await cancelAll(rig, 1), [true]);
+    await rig.failOver();
+    assert.equal(await statesOf(rig), "cancelled cancelled");
+  }));
+
+test("after a leader change, a change is repeated only if its entry was not appended", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b", "c"]);
+    await die(rig);
+    await cancelAll(rig, 1);
+    const rejection = new ProglogError("NOT_LEADER", "deposed", { notAppended: true });
+    deposeDuringAppend(t, rig, () => Promise.reject(rejection));
+    await assert.rejects(cancelAll(rig, 2), { code: "NOT_LEADER", notAppended: true });
+    const changes = [
+      () => cancelAll(rig, 2),
+      async () => (await rig.consumers.loaded()).redrive(KEY),
+    ];
+    for (const change of changes) {
+      await rig.failOver();
+      deposeDuringAppend(t, rig, async (append) => {
+        await append();
+        throw new ProglogError("UNAVAILABLE", "the outcome is unknown");
+      });
+      await assert.rejects(change, { code: "UNAVAILABLE", notAppended: false });
+    }
+    await rig.failOver();
+    assert.equal(await statesOf(rig), "waiting cancelled cancelled");
   }));

@@ -153,19 +153,22 @@ export class JobChanges {
 
   async #drain(owner: string, queue: Deque<Queued>): Promise<void> {
     const { context } = this.#host.groups.core;
-    const runSome = (): (boolean | Read | ProglogError)[] =>
-      queue
-        .slice(0, Math.min(queue.length, limits.changesPerEntryMax))
-        .flatMap(({ run }) => (context.changes.hasCapacityToCancel ? [attempt(run)] : []));
     this.#queues.set(owner, queue);
-    try {
-      while (queue.length > 0) {
-        for (const result of await this.#host.command(runSome, owner)) {
-          queue.shift()?.settle(result);
-        }
+    while (queue.length > 0) {
+      let results: (boolean | Read | ProglogError)[] = [];
+      const runSome = (): void => {
+        results = queue
+          .slice(0, Math.min(queue.length, limits.changesPerEntryMax))
+          .flatMap(({ run }) => (context.changes.hasCapacityToCancel ? [attempt(run)] : []));
+      };
+      try {
+        await this.#host.command(runSome, owner);
+      } catch (caught) {
+        // Only the changes in the failed entry have an unknown outcome. The next command rejects the others.
+        const length = results.length || queue.length;
+        results = Array.from({ length }, () => ProglogError.from(caught));
       }
-    } catch (caught) {
-      while (queue.length > 0) queue.shift()?.settle(ProglogError.from(caught));
+      for (const result of results) queue.shift()?.settle(result);
     }
     this.#queues.delete(owner);
   }
