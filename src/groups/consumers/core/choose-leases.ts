@@ -134,7 +134,7 @@ export class Offer implements Budget {
       const turn = this.#takeId(lane, head);
       if (turn === "reading") break;
       if (turn === "waits") continue;
-      if (priorities === undefined) group.isRetryNext = !isRetry(lane);
+      if (priorities === undefined) passTurn(group, lane);
       else priorities.passTurn(lane);
       const records = [head.record];
       bytes += head.bytes;
@@ -274,6 +274,13 @@ export class Offer implements Budget {
     if (retry !== undefined && group.isRetryNext) return retry;
     const waiting = ofPass !== undefined && ofPass !== retry ? ofPass : this.#nextReady();
     if (waiting !== undefined) return waiting;
+    const isReading = retry !== undefined && this.isBusy && this.steps > 0;
+    const waitEndMs = isReading ? group.missedTurns.miss(group.context.nowMs) : undefined;
+    if (waitEndMs !== undefined) {
+      group.wakeAt(waitEndMs);
+      this.isExhausted = true;
+      return undefined;
+    }
     // A cursor can spend many turns on one key's backlog, and the retries must not wait for that.
     group.isRetryNext = true;
     if (retry !== undefined && this.#mayContinue()) return retry;
@@ -435,6 +442,11 @@ export class Offer implements Budget {
     this.steps -= run.length;
     return bytes;
   }
+}
+
+function passTurn(group: Group, lane: Lane): void {
+  group.isRetryNext = !isRetry(lane);
+  if (group.isRetryNext) group.missedTurns.clear();
 }
 
 /** A letter of another redrive may not be due yet. If this returns true, the lane holds the record's job id. */

@@ -246,6 +246,30 @@ for (const hasPriorities of [false, true]) {
     assert.deepEqual(turns, [0, 4, 1, 5, 2, 6, 0, 1, 2]);
   });
 
+  test(`waiting records that always need a read do not starve (priorities: ${hasPriorities})`, () => {
+    const fixture = withDueRetries([1, 2, 3, 4, 5]);
+    const { records } = fixture;
+    let isRead = false;
+    const keysAt = records.keysAt.bind(records);
+    const recordAt = records.recordAt.bind(records);
+    records.keysAt = (offset) => (isRead ? keysAt(offset) : undefined);
+    records.recordAt = (offset) => (isRead || offset < 3 ? recordAt(offset) : undefined);
+    const next = (afterMs: number): number[] => {
+      fixture.pass(afterMs);
+      const leases = fixture.lease({ maxLeases: 1 });
+      for (const lease of leases) postpone(fixture, lease);
+      return fronts(leases);
+    };
+    assert.deepEqual([next(0), next(0)], [[0], [1]]);
+    // A read that never ends delays the due records only once in a while.
+    assert.deepEqual(next(limits.missedTurnsMsMax), []);
+    assert.equal(next(limits.turnReadWaitMs).length, 1);
+    assert.equal(next(0).length, 1);
+    assert.deepEqual(next(limits.missedTurnsMsMax), []);
+    isRead = true;
+    assert.deepEqual(next(0), [3]);
+  });
+
   test(`retries do not wait while the cursor passes a backlog (priorities: ${hasPriorities})`, () => {
     const backlog = new Array<number>(9 * limits.groupStepsPerTurn).fill(1);
     const fixture = withDueRetries([1, 2, 3, ...backlog]);

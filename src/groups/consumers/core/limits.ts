@@ -68,6 +68,11 @@ export const abortGraceMs = 1_000;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 
+/** How long due jobs may take all turns of waiting jobs that are not in memory. */
+export const missedTurnsMsMax = 5_000;
+/** How long they then wait for the read. It may have failed, so they must not wait for its result. */
+export const turnReadWaitMs = 1_000;
+
 /**
  * A rate-limited group can save up at most this many ms of unused allowance (credit) for a burst. The value matches the
  * interval at which followers resend waiting polls to the leader.

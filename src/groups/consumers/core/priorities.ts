@@ -14,6 +14,7 @@ import {
 } from "./early-letters.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
+import { MissedTurns } from "./missed-turns.ts";
 import { byPosition, isRetry } from "./ready.ts";
 import { holeAt } from "./records.ts";
 import type { Budget, Found, Purpose, SourceRecords } from "./records.ts";
@@ -46,6 +47,7 @@ class Level {
   readonly earlyLetters: EarlyLetters = new Map();
   /** See `Group.isRetryNext`. */
   isRetryNext = true;
+  readonly missedTurns: MissedTurns = new MissedTurns();
   /** The offset after the last redriven letter that is known to have this priority. */
   lettersEnd = 0;
 
@@ -152,7 +154,9 @@ export class PriorityOrder {
 
   /** Call it before the lane is leased, to give the next turn of its priority to the other kind of lane. */
   passTurn(lane: Lane): void {
-    this.#levelOf(lane).isRetryNext = !isRetry(lane);
+    const level = this.#levelOf(lane);
+    level.isRetryNext = !isRetry(lane);
+    if (level.isRetryNext) level.missedTurns.clear();
   }
 
   /** The urgency of a lane whose first record is in memory. The most urgent have 0. */
@@ -186,7 +190,7 @@ export class PriorityOrder {
     return true;
   }
 
-  /** Within a priority, retries and waiting records take turns. Neither kind waits for a read of the other. */
+  /** Within a priority, retries and waiting records take turns. `MissedTurns` says when one kind waits for a read. */
   #stepIn(level: Level, aheadRecords: number): Step {
     const retry = level.isRetryNext ? this.#first(level.retries) : undefined;
     if (retry !== undefined && retry !== "reading") return retry;
@@ -198,7 +202,12 @@ export class PriorityOrder {
     // A cursor can spend many turns on one key's backlog, and the retries must not wait for that.
     if (waiting === "again" && this.#budget.steps < 0) level.isRetryNext = true;
     if (waiting !== undefined && waiting !== "reading") return waiting;
-    return retry ?? this.#first(level.retries) ?? waiting;
+    const due = retry ?? this.#first(level.retries);
+    const isMissed = waiting === "reading" && typeof due === "object";
+    const waitEndMs = isMissed ? level.missedTurns.miss(this.#group.context.nowMs) : undefined;
+    if (waitEndMs === undefined) return due ?? waiting;
+    this.#group.wakeAt(waitEndMs);
+    return waiting;
   }
 
   /** Moves the lanes from the group's lists to those of their source. */

@@ -4,6 +4,7 @@ import type { ConsumerOrder, Deque, GroupRange } from "#base";
 import { groupBytesMax, laneBytesMax, RANGE_BYTES_MAX, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
+import { MissedTurns } from "./missed-turns.ts";
 import type { OffsetSet } from "./offset-set.ts";
 import { outcomesFrom } from "./outcomes.ts";
 import { DEAD_LETTERS } from "./values.ts";
@@ -272,6 +273,7 @@ export class Group implements GroupValue {
   scansNewest = false;
   /** Retries and other records take turns while both are ready, so that neither kind can starve the other. */
   isRetryNext = true;
+  readonly missedTurns: MissedTurns = new MissedTurns();
   /** When the group's timer fires, in monotonic time; Infinity if none is set. */
   wakeAtMs: number = Infinity;
   /**
