@@ -133,6 +133,9 @@ export const CANCEL_LEVEL = 8;
 /** The feature level at which a group stores more cancelled ranges, and a lane can do without them. */
 export const BULK_CANCEL_LEVEL = 9;
 
+/** A leader that supports this level can cancel a delayed job by its `jobId`. The log need not have the level. */
+export const CANCEL_BY_JOB_ID_LEVEL = 9;
+
 /** Allows the internal topic that stores client quotas. */
 export const QUOTAS_LEVEL = 8;
 

@@ -22,9 +22,10 @@ const POLL: WorkRequest = {
   waitMs: 20_000,
   settings: {},
 };
+const OLDER = { name: "c", hasAnswered: true, isHolding: false };
 const ALICE = { subject: "alice" };
 
-function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
+function setUp({ isLeaderOld = false, hasUsersTopic = false, older = OLDER } = {}) {
   const clock = new ManualClock();
   const handlers = new Map<string, PeerHandler>();
   const listeners = new Set<() => void>();
@@ -36,7 +37,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
     held: Promise.resolve(),
   };
   const consumers: WorkRouterDeps["consumers"] = {
-    schedule: () => assert.fail(),
+    schedule: () => Promise.resolve([]),
     work: async ({ waitMs, maxLeases }, { subject, heldMs }): Promise<WorkResponse> => {
       leader.heldMs = heldMs;
       leader.asked.push([subject, waitMs]);
@@ -80,7 +81,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
       },
       consumers,
       appendDrain: { enter: () => undefined, leave: () => undefined },
-      olderServers: () => [{ name: "c", hasAnswered: true }],
+      olderServers: () => [older],
       clock,
     };
     return new WorkRouter(deps as unknown as WorkRouterDeps);
@@ -171,4 +172,16 @@ test("consumers are refused under an older leader, and while a user has their to
     code: "TOPIC_EXISTS",
     message: /copy its records to another topic/,
   });
+});
+
+test("a follower does not forward a cancellation by jobId to a leader that would ignore it", async () => {
+  const cancel = (older: Partial<typeof OLDER>, name: object = { jobId: "a" }) =>
+    setUp({ older: { ...OLDER, ...older } }).follower.schedule(
+      { topic: "orders", changes: [{ ...name, cancel: true }] },
+      ALICE,
+    );
+  await assert.rejects(cancel({ name: "a" }), { message: /newer than 0\.8\.0/, notAppended: true });
+  await cancel({ name: "a" }, { id: "a" });
+  await cancel({ name: "a", isHolding: true });
+  await cancel({ name: "c" });
 });

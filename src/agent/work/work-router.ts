@@ -1,10 +1,12 @@
 import { setMaxListeners } from "node:events";
 import {
+  CANCEL_BY_JOB_ID_LEVEL,
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
   DELAYS_LEVEL,
   isInternalName,
   ProglogError,
+  rejected,
   silentObserver,
 } from "#base";
 import type {
@@ -135,7 +137,7 @@ export class WorkRouter implements WorkControl {
       try {
         if (replica.decides) return await this.#local(DELAYS_LEVEL).schedule(request, caller);
         return await this.#forward(DELAYS_LEVEL, signal, (leaderNow) =>
-          this.#sender.schedule(request, caller, leaderNow),
+          this.#sender.schedule(request, caller, () => this.#checkLeader(request, leaderNow())),
         );
       } catch (caught) {
         const { code, notAppended } = ProglogError.from(caught);
@@ -195,6 +197,22 @@ export class WorkRouter implements WorkControl {
       const others = older.map(({ name }) => name);
       throw needsUpgrade(level, [...new Set([leaderName, ...others])]);
     }
+  }
+
+  /** Release 0.8.0 does not validate a forwarded change. It would acknowledge a cancellation by `jobId`, and ignore it. */
+  #checkLeader({ changes }: ScheduleRequest, leader: WorkLeader): WorkLeader {
+    if (!changes.some(({ cancel, jobId }) => cancel === true && jobId !== undefined)) return leader;
+    const older = this.#deps
+      .olderServers(CANCEL_BY_JOB_ID_LEVEL)
+      .find(({ name, isHolding }) => name === leader.member.name && isHolding !== true);
+    if (older === undefined) return leader;
+    if (older.hasAnswered) {
+      throw rejected(
+        "cancelling a delayed job by its jobId requires a proglog version newer than 0.8.0: upgrade all servers first",
+      );
+    }
+    const message = `the version of the leader ${older.name} is not known yet`;
+    throw new ProglogError("NOT_LEADER", message, { notAppended: true });
   }
 
   #followLeader(): void {
