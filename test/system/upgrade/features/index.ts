@@ -13,6 +13,7 @@ import { earlyModernGroups } from "./early-modern-groups.ts";
 import { earlySchemas } from "./early-schemas.ts";
 import type { Feature } from "./feature.ts";
 import { FOLLOWER_READ_FLAGS, followerReads } from "./follower-reads.ts";
+import { jobLives } from "./job-lives.ts";
 import { jobQueues } from "./job-queues.ts";
 import { keptJobs } from "./kept-jobs.ts";
 import { largeGzipRecords } from "./large-gzip-records.ts";
@@ -74,6 +75,7 @@ export const FEATURES: readonly Row[] = [
   { feature: skippedErasures, from: ["0.6.0", "0.8.0"] },
   { feature: keptJobs, from: ["0.7.0", "0.8.0"] },
   { feature: jobQueues, from: ["0.8.0"] },
+  { feature: jobLives, from: ["0.8.0"] },
   { feature: followerReads, from: ["0.8.0"], flags: FOLLOWER_READ_FLAGS },
   { feature: backups, from: ["0.8.0"] },
   { feature: restores, from: ["0.3.0", "0.4.0", "0.5.0", "0.7.0", "0.8.0"], isArchived: true },
