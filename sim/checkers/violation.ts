@@ -78,7 +78,7 @@
  *
  * Queues: U1 to U11, see `sim/queues/run.ts`.
  *
- * Jobs: J1 to J6, see `sim/jobs/run.ts`.
+ * Jobs: J1 to J9, see `sim/jobs/run.ts`.
  *
  * The chaos run uses a code only for the same rule. Its own rules have names, such as `stale-end`.
  */

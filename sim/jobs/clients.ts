@@ -1,14 +1,30 @@
 /** The calls about one topic's jobs. They run in *steps*: the calls of a step race, and the model must explain them. */
-import { deadTopicOf, delayedTopicOf, encodeBatch } from "../../src/base/index.ts";
-import type { JobReport, ListedJob, WorkRequest, WorkResult } from "../../src/base/index.ts";
+import {
+  deadTopicOf,
+  delayedTopicOf,
+  encodeBatch,
+  ProglogError,
+  REDRIVE_MARKS_LEVEL,
+} from "../../src/base/index.ts";
+import type {
+  CancellableState,
+  GetJobResponse,
+  JobReport,
+  ListedJob,
+  WorkRequest,
+  WorkResult,
+} from "../../src/base/index.ts";
 import { requestOf } from "../queues/clients.ts";
 import type { Stage } from "../queues/stage.ts";
-import type { Endpoint } from "./endpoint.ts";
+import * as bulk from "./bulk-rules.ts";
+import { type Endpoint, isRepeatable } from "./endpoint.ts";
 import { type Event, linearize } from "./linearize.ts";
 import type { LogEvents } from "./log-events.ts";
 import { isLost, isUnfinished, jobOf, orderIn, statesOf } from "./model.ts";
 import type { Group, Job, Model, Order, Progress } from "./model.ts";
+import { Turns, withPlaces } from "./order-rules.ts";
 import * as rare from "./rare-states.ts";
+import { readsOf } from "./reads.ts";
 import * as rules from "./rules.ts";
 import { type Reference, SLEEP_MS } from "./rules.ts";
 
@@ -71,10 +87,14 @@ export class Clients {
   readonly #stage: Stage;
   readonly #name: string;
   #events: Event<Model>[] = [];
+  /** Reads that must hold at the end of the step. */
+  #finalEvents: Event<Model>[] = [];
   #afterStep: (() => void)[] = [];
   #hasLogEvents = false;
-  /** The number of failed disk calls before this step. */
-  #failedCalls: number | undefined;
+  /** Of the latest `produce()` call. */
+  #serialMax = 0;
+  #callsInStep = 0;
+  readonly #turns = { key: new Turns(), none: new Turns() };
 
   constructor(stage: Stage, endpoint: Endpoint, log: LogEvents, name: string = log.topic) {
     this.#stage = stage;
@@ -97,9 +117,15 @@ export class Clients {
     await stage.sleep(1);
     const logged = this.#log.take();
     this.#hasLogEvents = logged.length > 0;
+    this.#callsInStep = calls.length;
     const events = [...logged, ...this.#events.splice(0)];
     for (const { text } of events) stage.world.note(`${this.#name}: ${text}`);
-    const { states, unexplained } = linearize(this.models, events);
+    const raced = linearize(this.models, events);
+    const finalEvents = this.#finalEvents.splice(0);
+    const { states, unexplained } =
+      raced.states.length === 0 || finalEvents.length === 0
+        ? raced
+        : linearize(raced.states, finalEvents);
     const [first] = unexplained;
     if (first !== undefined) {
       const isShown = (job: Job): boolean =>
@@ -117,7 +143,6 @@ export class Clients {
     }
     this.#count(rare.ofStep(this.model, states));
     this.models = states;
-    this.#failedCalls = stage.cluster.counts["failedCalls"];
     this.checkedIndex = this.#log.index;
     for (const action of this.#afterStep.splice(0)) action();
   }
@@ -127,6 +152,7 @@ export class Clients {
     const stage = this.#stage;
     const { topic } = this;
     const { serial, partition, key, jobId, dedupeId, delayMs } = order;
+    this.#serialMax = Math.max(this.#serialMax, serial);
     const record = {
       key: key === undefined ? null : Buffer.from(key),
       value: Buffer.from(JSON.stringify(order)),
@@ -169,26 +195,74 @@ export class Clients {
               each.jobId === jobId && each.dedupeId === dedupeId && rules.isResultFor(each, result),
           )
         : order;
+      // `reschedule` has moved the job since.
+      if (job === undefined) return;
       this.results.push({
-        serial: (job as Order).serial,
+        serial: job.serial,
         sent: { receipt, offset, partition: result.partition },
       });
     });
   }
 
   async lookUp(group: Group, reference: Reference): Promise<void> {
-    const key = { group, topic: this.topic };
-    const report = await this.endpoint.surely(async ({ consumers }) =>
-      (await consumers.jobs()).stateOf(key, reference.sent, CALLER),
-    );
-    this.#count(rare.ofReport(this.model, reference, report));
-    this.#read("J2", ["jobState", group, reference, report], (model) =>
-      rules.resolveAll(model, reference).some((job) => this.#allows(job, group, report)),
+    const { topic } = this;
+    const key = { group, topic };
+    const withRecord = this.#stage.chance(0.25);
+    const response = await this.endpoint.surely(async (served): Promise<GetJobResponse> => {
+      const jobs = await served.consumers.jobs();
+      if (withRecord) return jobs.detailsOf(key, reference.sent, CALLER);
+      const failures = (): number => readsOf(served, topic, group).failed;
+      const before = failures();
+      const status = await jobs.stateOf(key, reference.sent, CALLER);
+      if (status.jobId !== undefined || failures() === before) return { status, record: null };
+      // Only the record has the id. A lookup without a failed read must report it.
+      this.#stage.count("lookupsAfterFailedRead");
+      throw new ProglogError("UNAVAILABLE", "a read has failed during the lookup");
+    });
+    const { status } = response;
+    const hasPriorities = topic === PRIORITIZED;
+    const allows = (job: Job | undefined): boolean =>
+      this.#allows(job, group, status) &&
+      (!withRecord ||
+        rules.allowsDetails(job, response, { hasPriorities, mayBeGone: this.#hasLogEvents }));
+    this.#count(rare.ofReport(this.model, group, reference, response));
+    const isDeadById = status.state === "dead" && reference.serial === undefined;
+    this.#count({ deadByIdAfterRestore: isDeadById && this.#name !== topic });
+    const record = withRecord && response.record && orderIn(response.record.value).serial;
+    this.#read("J2", ["jobState", group, reference, status, { record }], (model) =>
+      rules.resolveAll(model, reference).some(allows),
     );
   }
 
+  async pending(jobId: string): Promise<void> {
+    const { serial } = await this.endpoint.surely(async ({ consumers }) => {
+      const found = await consumers.pending(this.topic, { id: "", jobId }, CALLER);
+      return { serial: found === null ? undefined : orderIn(found.value).serial };
+    });
+    this.#count({ pendingById: serial !== undefined });
+    this.#read("J2", ["pending", jobId, { serial }], (model) =>
+      rules
+        .resolveAll(model, { sent: { jobId } })
+        .some((job) => (rules.isPending(job) ? job?.serial : undefined) === serial),
+    );
+  }
+
+  async counts(group: Group): Promise<void> {
+    const key = { group, topic: this.topic };
+    const counts = await this.endpoint.surely(async ({ consumers }) =>
+      (await consumers.jobs()).counts(key, CALLER),
+    );
+    for (const [state, count] of Object.entries(counts)) {
+      this.#count({ [`counted.${state}`]: count > 0 });
+    }
+    this.#write("J7", ["jobCounts", group, counts], (model) => bulk.counted(model, group, counts));
+  }
+
   /** A list is no snapshot, so it is checked only if no job changes during its step. */
-  async list(group: Group, state: "waiting" | "active" | "retrying" | "dead"): Promise<void> {
+  async list(
+    group: Group,
+    state: Exclude<JobReport["state"], "cancelled" | "unknown">,
+  ): Promise<void> {
     const key = { group, topic: this.topic };
     const limit = this.#stage.pick(3, 100);
     const listed: ListedJob[] = [];
@@ -204,43 +278,117 @@ export class Clients {
     const reports = new Map(listed.map(({ value, status }) => [orderIn(value).serial, status]));
     const isRight = (job: Job): boolean => {
       const report = reports.get(job.serial);
-      if (report !== undefined) return report.state === state && this.#allows(job, group, report);
-      return isLost(job, group) || statesOf(job, group).some((each) => each !== state);
+      const isOmitted =
+        job.in[group].isDiscarded === true || (state === "finished" && job.gone !== undefined);
+      if (report !== undefined) {
+        return report.state === state && !isOmitted && this.#allows(job, group, report);
+      }
+      return isOmitted || isLost(job, group) || statesOf(job, group).some((each) => each !== state);
     };
+    const isLatestFirst = (model: Model): boolean =>
+      [...reports.keys()]
+        .map((serial) => jobOf(model, serial)?.index ?? 0)
+        .every((index, at, all) => index <= (all[at - 1] ?? Infinity));
     this.#read(
       "J2",
       ["jobs", group, state, [...reports]],
       (model) =>
         this.#hasLogEvents ||
         (model.filter(({ serial }) => reports.has(serial)).length === listed.length &&
-          model.every(isRight)),
+          model.every(isRight) &&
+          (state !== "finished" || isLatestFirst(model))),
     );
     this.#afterStep.push(() =>
-      this.#count({ checkedLists: !this.#hasLogEvents && listed.length > 0 }),
+      this.#count({ [`listed.${state}`]: !this.#hasLogEvents && listed.length > 1 }),
     );
   }
 
-  async change(method: "cancel" | "retry", group: Group, reference: Reference): Promise<void> {
-    const key = { group, topic: this.topic };
-    const response = await this.endpoint.once(async ({ consumers }) =>
-      (await consumers.jobs())[method](key, reference.sent, CALLER),
-    );
+  /** `tryCancel` and `reschedule` need a reference by id. `deposes` ends the leader's term during the call. */
+  async change(
+    method: keyof typeof rules.CHANGES,
+    group: Group,
+    reference: Reference,
+    deposes = false,
+  ): Promise<void> {
+    const { topic } = this;
+    const { sent } = reference;
+    const named = { id: "", jobId: sent.jobId };
+    const delayMs = 1 + this.#stage.below(3_000);
+    let isStored = false;
+    const outcome = await this.endpoint.attempt(async ({ consumers, replica }) => {
+      if (method === "tryCancel") return consumers.tryCancel(topic, named, CALLER);
+      if (method === "reschedule") {
+        return consumers.reschedule(topic, { ...named, delayMs }, CALLER);
+      }
+      const jobs = await consumers.jobs();
+      isStored = replica.levels.current >= REDRIVE_MARKS_LEVEL;
+      if (deposes) this.endpoint.deposeSoon();
+      return jobs[method]({ group, topic }, sent, CALLER);
+    });
+    if (outcome instanceof ProglogError && isRepeatable(outcome)) return;
+    const response = outcome instanceof ProglogError ? undefined : outcome;
     this.#count(rare.ofChange(rules.resolve(this.model, reference), group, method, response));
-    const change = method === "cancel" ? rules.cancelled : rules.retried;
     this.#write("J3", [method, group, reference, response], (model) =>
-      rules.changed(model, group, reference, change, response),
+      rules
+        .changed(model, group, reference, rules.CHANGES[method], response)
+        .map((after) => withPlaces(model, after, group, isStored)),
     );
+    if (method !== "reschedule") return;
+    this.#finally("J3", ["the new time is stored"], (model) => !model.some((job) => job.isMoving));
+  }
+
+  /** Resolves with whether the call has succeeded. `deposes` ends the leader's term during the call. */
+  async cancelAll(group: Group, state: CancellableState, deposes = false): Promise<boolean> {
+    const before = this.models;
+    let serialMax = 0;
+    let isDeposed = (): boolean => false;
+    const outcome = await this.endpoint.attempt(async ({ consumers, topics }) => {
+      const jobs = await consumers.jobs();
+      const { term } = topics;
+      // A restored server has not seen the earlier calls.
+      serialMax = Math.max(this.#serialMax, ...this.model.map(({ serial }) => serial));
+      isDeposed = () => this.#stage.cluster.leader()?.status?.term !== term;
+      if (deposes) this.endpoint.deposeSoon();
+      return jobs.cancelAll({ group, topic: this.topic }, state, CALLER);
+    });
+    const hasFailed = outcome instanceof ProglogError;
+    if (hasFailed && isRepeatable(outcome)) return false;
+    const countMin = hasFailed ? Number(outcome.details["cancelled"] ?? 0) : outcome;
+    const call = { group, state, serialMax, countMin, countMax: hasFailed ? Infinity : outcome };
+    this.#count({
+      [`cancelJobs.${state}`]: !hasFailed && outcome > 0,
+      "cancelJobs.leaderLost": hasFailed && isDeposed(),
+      "cancelJobs.interrupted": hasFailed && "cancelled" in outcome.details,
+    });
+    this.#write("J7", ["cancelJobs", call], (model) => bulk.cancelledAll(model, call));
+    if (hasFailed) return false;
+    this.#finally(
+      "J7",
+      ["cancelJobs has stopped all", call],
+      (model) => bulk.survivorsOf(before, model, call) === 0,
+    );
+    return true;
   }
 
   async poll(group: Group, maxLeases: number): Promise<void> {
     const requestId = String(this.#stage.below(2 ** 30));
     const request = { ...workRequest(group, this.topic), requestId, maxLeases, runRecords: 1 };
-    let hasPriorities = this.topic === PRIORITIZED;
-    const { leases } = await this.endpoint.surely(({ consumers, replica }) => {
-      // Urgent records that the leader cannot read do not stop the others.
+    const { models, model: before } = this;
+    const hasPriorities = this.topic === PRIORITIZED;
+    let isIntact = true as boolean;
+    let attempts = 0;
+    let isReading = false;
+    const { leases, leader } = await this.endpoint.surely(async (served) => {
+      const { consumers, replica } = served;
+      const { ended } = readsOf(served, this.topic, group);
       const { machines } = this.#stage.cluster;
-      hasPriorities &&= !machines.some((each) => each.replica === replica && each.wasDamaged);
-      return consumers.work(request, CALLER);
+      isIntact &&= !machines.some((each) => each.replica === replica && each.wasDamaged);
+      attempts += 1;
+      const response = await consumers.work(request, CALLER);
+      const { started, failed } = readsOf(served, this.topic, group);
+      // A read that has failed is repeated only seconds later.
+      isReading = started > ended || failed > 0;
+      return { ...response, leader: consumers.table ?? {} };
     });
     const given = leases.flatMap(({ lease, attempt, records }) =>
       records.map(({ offset, value }) => ({
@@ -252,15 +400,28 @@ export class Clients {
       })),
     );
     const serials = given.map(({ serial }) => serial);
-    const first = jobOf(this.model, serials[0] ?? -1);
-    if (hasPriorities && first !== undefined) this.#count(rare.ofLease(this.model, first, group));
+    const first = jobOf(before, serials[0] ?? -1);
+    if (isIntact) this.#count(rare.ofPoll(before, first, group, hasPriorities));
     // The response to a repeated poll can have another order.
     for (const serial of serials) {
       this.#write("J4", ["lease", { serial, group }], (model) =>
-        rules.leased(model, group, serial, hasPriorities),
+        rules.leased(model, group, serial, { hasPriorities, isIntact }),
       );
     }
-    this.#afterStep.push(() => this.leases.push(...given));
+    this.#afterStep.push(() => {
+      this.leases.push(...given);
+      const turns = this.#turns[group];
+      const isAlone = this.#callsInStep === 1 && attempts === 1 && models.length === 1;
+      if (!isAlone || !isIntact || isReading || serials.length !== 1) {
+        turns.forget();
+        return;
+      }
+      const turn = turns.take(leader, before, group, serials[0] as number, hasPriorities);
+      if (turn !== undefined) this.#stage.count(`turns.${turn}`);
+      if (turn !== "unfair") return;
+      const message = `in ${this.#name}, job ${serials[0]} takes the turn of the other kind of job in ${group}`;
+      this.#stage.cluster.report("J8", message);
+    });
   }
 
   async report(given: Lease, outcome: Outcome): Promise<void> {
@@ -278,16 +439,20 @@ export class Clients {
   async redrive(group: Group, letters?: readonly number[]): Promise<void> {
     const key = { group, topic: this.topic };
     const redrive = letters?.map((from) => ({ from, to: from + 1 }));
-    const count = await this.endpoint.once(async ({ consumers }) => {
+    let isStored = false;
+    const count = await this.endpoint.attempt(async ({ consumers, replica }) => {
       const table = await consumers.loaded();
+      isStored = replica.levels.current >= REDRIVE_MARKS_LEVEL;
       return redrive === undefined
         ? table.redrive(key)
         : (await table.change({ ...key, redrive })).redriven;
     });
-    this.#count({ redrives: (count ?? 0) > 0 });
-    this.#write("J2", ["redrive", group, letters, count], (model) => [
-      rules.redriven(model, group, letters),
-      ...(count === undefined ? [model] : []),
+    const hasFailed = count instanceof ProglogError;
+    if (hasFailed && isRepeatable(count)) return;
+    this.#count({ redrives: !hasFailed && count > 0 });
+    this.#write("J2", ["redrive", group, letters, hasFailed ? count.code : count], (model) => [
+      withPlaces(model, rules.redriven(model, group, letters), group, isStored),
+      ...(hasFailed ? [model] : []),
     ]);
   }
 
@@ -333,17 +498,15 @@ export class Clients {
   }
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {
-    // A report lacks the id if the leader cannot read the record.
-    const { counts, machines } = this.#stage.cluster;
-    const mayLackId =
-      counts["failedCalls"] !== this.#failedCalls || machines.some(({ wasDamaged }) => wasDamaged);
-    const filled = mayLackId && job?.jobId ? { jobId: job.jobId, ...report } : report;
-    return rules.allowsReport(job, group, filled, this.#stage.world.clock().now());
+    return rules.allowsReport(job, group, report, this.#stage.world.clock().now());
   }
 
   #read(rule: string, call: readonly unknown[], allows: (model: Model) => boolean): void {
-    const apply = (model: Model): Model[] => (allows(model) ? [model] : []);
-    this.#events.push({ rule, text: JSON.stringify(call), isRead: true, apply });
+    this.#events.push(readOf(rule, call, allows));
+  }
+
+  #finally(rule: string, call: readonly unknown[], allows: (model: Model) => boolean): void {
+    this.#finalEvents.push(readOf(rule, call, allows));
   }
 
   #write(rule: string, call: readonly unknown[], apply: Event<Model>["apply"]): void {
@@ -353,4 +516,13 @@ export class Clients {
   #count(states: rare.Reached): void {
     for (const [name, isReached] of Object.entries(states)) if (isReached) this.#stage.count(name);
   }
+}
+
+function readOf(
+  rule: string,
+  call: readonly unknown[],
+  allows: (model: Model) => boolean,
+): Event<Model> {
+  const apply = (model: Model): Model[] => (allows(model) ? [model] : []);
+  return { rule, text: JSON.stringify(call), isRead: true, apply };
 }

@@ -11,6 +11,8 @@ import type { Group, Job, Model, Order } from "./model.ts";
 /** A partition of the topic, its delayed records, or the dead letters of a group. */
 type Place = number | "delayed" | Group;
 
+type Location = Pick<Job, "stage" | "offset" | "index" | "dueAtMs">;
+
 export class LogEvents {
   /** Of the last entry. */
   index = 0;
@@ -49,15 +51,16 @@ export class LogEvents {
         const add = (rule: string, apply: Event<Model>["apply"]): void =>
           void this.#events.push({ rule, text, index, apply });
         if (place === "delayed") {
-          add("J1", (model) => added(model, order, { stage: place, offset, dueAtMs: timestampMs }));
+          const at = { stage: place, offset, index, dueAtMs: timestampMs };
+          add("J1", (model) => moved(model, order, at) ?? added(model, order, at));
         } else if (typeof place === "string") {
           add("J2", (model) => died(model, order, place, offset));
         } else if (place !== order.partition) {
           add("J4", () => []);
         } else if (order.delayMs === undefined) {
-          add("J1", (model) => added(model, order, { stage: "appended", offset }));
+          add("J1", (model) => added(model, order, { stage: "appended", offset, index }));
         } else {
-          add("J3", (model) => released(model, order, offset));
+          add("J3", (model) => released(model, order, offset, index));
         }
       }
     }
@@ -88,7 +91,13 @@ export class LogEvents {
   }
 }
 
-function added(model: Model, order: Order, at: Pick<Job, "stage" | "offset" | "dueAtMs">): Model[] {
+function moved(model: Model, { serial }: Order, at: Location): Model[] | undefined {
+  const job = jobOf(model, serial);
+  if (job?.isMoving !== true || job.stage !== "delayed") return undefined;
+  return [withJob(model, { ...job, ...at, isMoving: false })];
+}
+
+function added(model: Model, order: Order, at: Location): Model[] {
   const { serial, jobId, dedupeId } = order;
   const isRepeated = dedupeId !== undefined && model.some((job) => job.dedupeId === dedupeId);
   if (isRepeated || (jobOf(model, serial) ?? holderOf(model, jobId)) !== undefined) return [];
@@ -99,10 +108,10 @@ function added(model: Model, order: Order, at: Pick<Job, "stage" | "offset" | "d
 }
 
 /** A release that is in flight survives the erasure of its delayed record. */
-function released(model: Model, { serial }: Order, offset: number): Model[] {
+function released(model: Model, { serial }: Order, offset: number, index: number): Model[] {
   const job = jobOf(model, serial);
   if (job?.stage !== "delayed") return [];
-  return [withJob(model, { ...job, stage: "appended", offset, gone: undefined })];
+  return [withJob(model, { ...job, stage: "appended", offset, index, gone: undefined })];
 }
 
 function died(model: Model, { serial }: Order, group: Group, letter: number): Model[] {
@@ -145,7 +154,12 @@ export function obscured(model: Model, partition: number): Model {
 function withoutLetters(model: Model, group: Group, has: (offset?: number) => boolean): Model {
   return model.map((job) => {
     const isLetterGone = has(job.in[group].letter);
-    return obscure(isLetterGone ? withProgress(job, group, { isLetterGone }) : job, group);
+    const { oldLetters = [] } = job.in[group];
+    const change = {
+      ...(isLetterGone && { isLetterGone }),
+      ...(oldLetters.some(has) && { oldLetters: oldLetters.filter((each) => !has(each)) }),
+    };
+    return obscure(Object.keys(change).length > 0 ? withProgress(job, group, change) : job, group);
   });
 }
 

@@ -20,6 +20,15 @@ export interface Order {
   readonly isBeforeUpgrade?: true | undefined;
 }
 
+/** The place of a redriven job in the queue. */
+interface Place {
+  /** The ends of the partitions at its redrive. */
+  readonly ends: readonly number[];
+  /** The serials of the jobs that were ready then, and have been ever since. */
+  readonly ahead: readonly number[];
+  readonly isStored: boolean;
+}
+
 /** A job in one group. */
 export interface Progress {
   /** `rejected`: its dead letter is not written yet. `unknown`: a reset has skipped it. */
@@ -29,6 +38,16 @@ export interface Progress {
   /** Its newest dead letter. Unless the job is dead, it has been redriven. */
   readonly letter?: number;
   readonly isLetterGone?: boolean;
+  readonly isDiscarded?: boolean;
+  /** Its letters from before a reset. They still count as dead. */
+  readonly oldLetters?: readonly number[];
+  readonly hasRun?: boolean;
+  /** Set from its redrive until it is leased or cancelled. */
+  readonly place?: Place | undefined;
+  /** Its record or letter is gone, and the counts have been seen without it. */
+  readonly isUncounted?: boolean;
+  /** Its record or letter was gone when `cancelJobs` stopped the jobs in its state. */
+  readonly mayBeCancelled?: boolean;
   /** The group has lost a record or a letter, so it may be unable to infer this job's success. */
   readonly isObscured?: boolean;
   /** It had ended when a reset moved the group behind it. */
@@ -40,7 +59,11 @@ export interface Job extends Order {
   readonly stage: "delayed" | "cancelled" | "appended";
   /** In its partition once it is appended, and before that among the delayed records. */
   readonly offset: number;
+  /** The index of the entry that has stored it there. */
+  readonly index: number;
   readonly dueAtMs?: number;
+  /** `reschedule` has accepted it, and the log has yet to show its new time. */
+  readonly isMoving?: boolean;
   readonly gone?: "deleted" | "erased" | undefined;
   /** No reset reaches it. An erased job stays `erased` when it is deleted. */
   readonly isBelowLowest?: boolean;
@@ -51,6 +74,8 @@ export interface Job extends Order {
 export type Model = readonly Job[];
 
 export const WAITING: Progress = { state: "waiting" };
+/** The partition of the highest priority. */
+export const HIGH = 1;
 /** By partition. */
 const URGENCY = [1, 2, 0];
 
@@ -120,11 +145,19 @@ export function isQueued(job: Job, group: Group): boolean {
   return (state === "waiting" || state === "retrying") && !isLost(job, group);
 }
 
+/** The job's letters that were neither redriven nor discarded. */
+export function lettersOf(job: Job, group: Group): readonly number[] {
+  const { state, letter = 0, isLetterGone, isDiscarded, oldLetters = [] } = job.in[group];
+  return state === "dead" && !isLetterGone && !isDiscarded ? [...oldLetters, letter] : oldLetters;
+}
+
 /** The states that a lookup may report. The first is the true one. */
 export function statesOf(job: Job | undefined, group: Group): JobReport["state"][] {
   if (job === undefined) return ["unknown"];
   const { state, isObscured = false, isBeforeReset = false } = job.in[group];
-  if (isLost(job, group) && ["waiting", "retrying", "dead"].includes(state)) return ["unknown"];
+  if (isLost(job, group) && ["waiting", "retrying", "dead"].includes(state)) {
+    return job.in[group].mayBeCancelled ? ["unknown", "cancelled"] : ["unknown"];
+  }
   const mayBeUnknown =
     job.gone === "erased" ||
     isBeforeReset ||
@@ -142,12 +175,16 @@ export function mayRun(model: Model, job: Job, group: Group): boolean {
     other.partition === job.partition &&
     other.offset < job.offset &&
     isOpen(other, group);
-  const holdsId = (other: Job): boolean =>
-    other.jobId === job.jobId && other.in[group].state === "active";
-  if (job.jobId !== undefined && model.some(holdsId)) return false;
+  if (waitsForId(model, job, group)) return false;
   return !twinsOf(model, job, group).some(
     (other) => other.in[group].state === "active" || isAhead(other),
   );
+}
+
+export function waitsForId(model: Model, { jobId }: Job, group: Group): boolean {
+  const isRunning = (other: Job): boolean =>
+    other.jobId === jobId && other.in[group].state === "active";
+  return jobId !== undefined && model.some(isRunning);
 }
 
 /**

@@ -1,7 +1,8 @@
 /** Names the situations that a run has reached, for `RunResult.counts`. `model` is the one from before the step. */
-import type { JobReport, ScheduleResult } from "../../src/base/index.ts";
+import type { GetJobResponse, ScheduleResult } from "../../src/base/index.ts";
 import {
   GROUPS,
+  HIGH,
   holderOf,
   isOpen,
   isQueued,
@@ -12,8 +13,11 @@ import {
   outranks,
   readyIn,
   twinsOf,
+  waitsForId,
 } from "./model.ts";
 import type { Group, Job, Model, Order } from "./model.ts";
+import { predecessorsOf } from "./order-rules.ts";
+import { resolve } from "./rules.ts";
 import type { Reference } from "./rules.ts";
 
 export type Reached = Readonly<Record<string, boolean>>;
@@ -52,9 +56,12 @@ export function ofResult(model: Model, { serial, jobId }: Order, result: Schedul
   if (last === undefined) return {};
   const open = GROUPS.filter((group) => isOpen(last, group));
   if (result.duplicate) {
+    const holder = holderOf(model, jobId);
     return {
       duplicates: true,
-      "heldBy.race": holderOf(model, jobId) === undefined,
+      "heldBy.earlierJob": holder !== undefined && holder !== last,
+      "heldBy.deletedJob": holder === last && last.gone === "deleted" && open.length === 0,
+      "heldBy.race": holder === undefined,
       "heldBy.delay": last.stage === "delayed",
       "heldBy.oneGroup": open.length === 1,
       "heldBy.redrive": open.length > 0 && open.every((group) => isRedriven(last, group)),
@@ -65,13 +72,24 @@ export function ofResult(model: Model, { serial, jobId }: Order, result: Schedul
   return Object.fromEntries(GROUPS.map((group) => [`freedBy.${last.in[group].state}`, true]));
 }
 
-export function ofReport(model: Model, { serial, sent }: Reference, { state }: JobReport): Reached {
+export function ofReport(
+  model: Model,
+  group: Group,
+  reference: Reference,
+  { status: { state }, record }: GetJobResponse,
+): Reached {
+  const { serial, sent } = reference;
+  const meant = resolve(model, reference);
   const job = jobOf(model, serial ?? -1);
   const isLost = serial !== undefined && job === undefined;
   const isReplacement = ({ stage, partition, offset }: Job): boolean =>
     stage === "appended" && partition === sent.partition && offset === sent.offset;
   return {
     [`state.${state}`]: true,
+    [`record.${meant?.stage === "delayed" ? "delayed" : state}`]: Boolean(record),
+    "record.redriven": Boolean(record) && meant !== undefined && isRedriven(meant, group),
+    deadById: serial === undefined && state === "dead",
+    deadByIdWithoutRecord: serial === undefined && state === "dead" && meant?.gone === "deleted",
     receiptsAfterReuse: sent.offset === undefined && (newestWith(model, job?.jobId) ?? job) !== job,
     lostDelayedJobs: isLost && sent.offset === undefined,
     replacedJobs: isLost && model.some(isReplacement),
@@ -87,11 +105,38 @@ export function ofChange(
   if (job === undefined || response === undefined) return {};
   const { state } = job.in[group];
   if (!response) return { activeNotCancelled: method === "cancel" && state === "active" };
+  if (state === "waiting" && job.in[group].isAsleep) return { [`${method}.postponed`]: true };
   const kind = job.stage === "delayed" ? "delayed" : isRedriven(job, group) ? "redriven" : state;
   return { [`${method}.${kind}`]: true };
 }
 
-export function ofLease(model: Model, job: Job, group: Group): Reached {
+/** `job` is the first that the poll has leased. */
+export function ofPoll(
+  model: Model,
+  job: Job | undefined,
+  group: Group,
+  hasPriorities: boolean,
+): Reached {
+  const queued = model.filter((each) => isQueued(each, group));
+  const place = job?.in[group].place;
+  const isLater = ({ partition, offset }: Job): boolean =>
+    partition === job?.partition && offset >= (place?.ends[partition] ?? Infinity);
+  const isRedrivenLater = (other: Job): boolean =>
+    other.in[group].place?.ends.some((end, at) => end > (place?.ends[at] ?? Infinity)) === true;
+  const isBound = hasPriorities && place?.isStored === true && job?.partition !== HIGH;
+  const keepsPlace = isBound && readyIn(model, group).some(isLater);
+  return {
+    idsTakeTurns: queued.some((each) => waitsForId(model, each, group)),
+    redrivenWaits: queued.some(
+      (each) => predecessorsOf(model, each, group, hasPriorities).length > 0,
+    ),
+    redrivenKeepsPlace: keepsPlace,
+    redrivenKeepsPlaceAfterRedrive: keepsPlace && queued.some(isRedrivenLater),
+    ...(hasPriorities && job !== undefined && ofPriority(model, job, group)),
+  };
+}
+
+function ofPriority(model: Model, job: Job, group: Group): Reached {
   const overtakes = readyIn(model, group).some((other) => outranks(job, other));
   const waitsForKey = (other: Job): boolean =>
     isQueued(other, group) &&

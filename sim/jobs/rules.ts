@@ -1,5 +1,10 @@
 /** What each call does to the model, and which responses the model allows. */
-import type { JobPosition, JobReport, ScheduleResult } from "../../src/base/index.ts";
+import type {
+  GetJobResponse,
+  JobPosition,
+  JobReport,
+  ScheduleResult,
+} from "../../src/base/index.ts";
 import { obscured } from "./log-events.ts";
 import {
   doubtfulHoldersOf,
@@ -7,8 +12,10 @@ import {
   isLost,
   isQueued,
   jobOf,
+  lettersOf,
   mayRun,
   meaningsOf,
+  orderIn,
   outranks,
   readyIn,
   statesOf,
@@ -17,6 +24,10 @@ import {
   withProgress,
 } from "./model.ts";
 import type { Group, Job, Model, Order, Progress } from "./model.ts";
+import { predecessorsOf, redrivenBefore, withoutHeldUp } from "./order-rules.ts";
+
+/** By partition. */
+const PRIORITIES = ["normal", "high", "low"];
 
 /** Longer than any run. */
 export const SLEEP_MS = 86_400_000;
@@ -66,6 +77,7 @@ export function allowsReport(
   if (!statesOf(job, group).includes(state)) return false;
   if (job === undefined || state === "unknown") return true;
   if (job.stage === "cancelled") return report.noPosition === true;
+  if (state === "cancelled" && job.in[group].mayBeCancelled === true) return true;
   const { letter, isAsleep = false } = job.in[group];
   const mayLackId = job.gone !== undefined || isLost(job, group);
   if (report.jobId !== job.jobId && !(mayLackId && report.jobId === undefined)) return false;
@@ -78,20 +90,50 @@ export function allowsReport(
   );
 }
 
+/** Checks what `{ record: true }` adds to a report. The record is read after the state, so it may be gone by then. */
+export function allowsDetails(
+  job: Job | undefined,
+  { status, record }: GetJobResponse,
+  { hasPriorities, mayBeGone }: { readonly hasPriorities: boolean; readonly mayBeGone: boolean },
+): boolean {
+  if (job === undefined || job.stage === "cancelled") return !record;
+  if (record && orderIn(record.value).serial !== job.serial) return false;
+  if (status.state === "unknown" || (job.stage === "delayed" && job.gone !== undefined)) {
+    return true;
+  }
+  if (status.priority !== (hasPriorities ? PRIORITIES[job.partition] : undefined)) return false;
+  if (job.gone === undefined) return Boolean(record) || mayBeGone;
+  return !record || record.letterOffset !== undefined || mayBeGone;
+}
+
 /** The job after `cancelJob`, or undefined if the call must not change it. */
 export function cancelled(job: Job, group: Group): Job | undefined {
   if (!isQueued(job, group)) return undefined;
-  const progress: Progress = { state: "cancelled", isAsleep: false };
+  const progress: Progress = { state: "cancelled", isAsleep: false, place: undefined };
   if (job.stage === "appended") return withProgress(job, group, progress);
   return { ...job, stage: "cancelled", in: { key: progress, none: progress } };
 }
+
+export function isPending(job: Job | undefined): boolean {
+  return job?.stage === "delayed" && job.gone === undefined;
+}
+
+/** What the calls about a single job do. Each returns undefined if the call must not change the job. */
+export const CHANGES: Readonly<
+  Record<"cancel" | "retry" | "tryCancel" | "reschedule", typeof cancelled>
+> = {
+  cancel: cancelled,
+  retry: retried,
+  tryCancel: (job, group) => (isPending(job) ? cancelled(job, group) : undefined),
+  reschedule: (job) => (isPending(job) && !job.isMoving ? { ...job, isMoving: true } : undefined),
+};
 
 /** The job after `retryJob`, or undefined if the call must not change it. */
 export function retried(job: Job, group: Group): Job | undefined {
   const [state] = statesOf(job, group);
   const isPostponed = state === "waiting" && job.in[group].isAsleep === true;
   if (state === "retrying" || isPostponed) return withProgress(job, group, { isAsleep: false });
-  if (state !== "dead") return undefined;
+  if (state !== "dead" || job.in[group].isDiscarded === true) return undefined;
   return withProgress(job, group, { state: "waiting", isBeforeReset: false });
 }
 
@@ -112,22 +154,28 @@ export function changed(
   });
 }
 
+/** `isIntact` says whether the leader can read all records. Those that it cannot read do not stop the others. */
 export function leased(
   model: Model,
   group: Group,
   serial: number,
-  hasPriorities: boolean,
+  { hasPriorities, isIntact }: { readonly hasPriorities: boolean; readonly isIntact: boolean },
 ): Model[] {
   const job = jobOf(model, serial);
   if (job === undefined || !mayRun(model, job, group)) return [];
-  if (hasPriorities && readyIn(model, group).some((other) => outranks(other, job))) return [];
-  return [withJob(model, withProgress(job, group, { state: "active" }))];
+  if (isIntact && predecessorsOf(model, job, group, hasPriorities).length > 0) return [];
+  if (isIntact && hasPriorities) {
+    if (readyIn(model, group).some((other) => outranks(other, job))) return [];
+    if (redrivenBefore(model, job, group).length > 0) return [];
+  }
+  const running = withProgress(job, group, { state: "active", hasRun: true, place: undefined });
+  return [withoutHeldUp(withJob(model, running), group)];
 }
 
 export function reported(model: Model, group: Group, serial: number, progress: Progress): Model[] {
   const job = jobOf(model, serial);
   if (job?.in[group].state !== "active") return [];
-  return [withJob(model, withProgress(job, group, progress))];
+  return [withJob(withoutHeldUp(model, group), withProgress(job, group, progress))];
 }
 
 /** Without `letters`, all dead jobs are redriven. */
@@ -145,7 +193,8 @@ export function reset(model: Model, group: Group, partition: number, offset: num
     if (!isHere(job)) return job;
     const { state, isObscured = false } = job.in[group];
     if (job.offset >= offset && !job.isBelowLowest) {
-      return { ...job, in: { ...job.in, [group]: { ...WAITING, isObscured } } };
+      const oldLetters = lettersOf(job, group);
+      return { ...job, in: { ...job.in, [group]: { ...WAITING, isObscured, oldLetters } } };
     }
     const hasEnded = ["finished", "dead", "cancelled"].includes(state);
     return withProgress(job, group, hasEnded ? { isBeforeReset: true } : { state: "unknown" });

@@ -3,17 +3,24 @@
  *
  * - J1: `produce()` adds a job exactly if its id is free, and at most once. Otherwise it returns the id's holder.
  * - J2: lookups and lists report the model's state, also after a restore.
- * - J3: `cancelJob` and `retryJob` change exactly the jobs that they should. A cancelled delayed job is never appended.
- * - J4: a leased job is due and has not ended. Its key is free, and no ready job is more urgent, unless the
- *   leader's disk has been damaged.
+ * - J3: the calls about one job change exactly the job that they should. A cancelled delayed job is never appended.
+ * - J4: a leased job is due and has not ended, and its key and its id are free. Unless the leader's disk has been
+ *   damaged, no ready job is more urgent, and redriven jobs keep their place (`order-rules.ts`).
  * - J5: after the faults, every call gets a response, and every job ends.
  * - J6: while a server is older, the log gets no ids, cancellations or priorities, and keeps its feature level.
+ * - J7: `jobCounts` is exact, apart from missing records. `cancelJobs` stops the jobs in its state, no later one, and
+ *   reports their number.
+ * - J8: within a priority, due and waiting jobs take turns, unless the leader is reading records.
+ * - J9: `cancelJobs` succeeds on a full disk.
+ *
+ * Under all rules, a change has no effect if it fails with an error after which clients repeat it.
  */
-import { PRIORITIES_ENABLED } from "../../src/base/index.ts";
+import { type Entry, PRIORITIES_ENABLED } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { KEEP } from "../queues/clients.ts";
 import { Stage } from "../queues/stage.ts";
+import { STALL_SIZES } from "../queues/stalls.ts";
 import { finale } from "../replica/finale.ts";
 import { startStorageFaults } from "../replica/storage-faults.ts";
 import { CALLER, Clients, PLAIN, PRIORITIZED, workRequest } from "./clients.ts";
@@ -30,14 +37,18 @@ const STEP_MS_MIN = 300;
 /** With tiny segments, storage would take most of the CPU time. */
 const SIZES = { segmentBytesMax: 32_768, freeBytesMin: 0 };
 const RESTORE_CHANCE = 0.012;
+/** With tiering, only the last two segments stay on the disk. */
+const LOCAL_BYTES = 4_096;
+/** The free part of the reserve on the full disk. New jobs are rejected, while workers continue. */
+const FULL_RATIO = 0.7;
 
 export async function runJobs(options: RunOptions): Promise<RunResult> {
   const world = worldOf(options);
   const logs = [PLAIN, PRIORITIZED].map((topic) => new LogEvents(topic));
   // The model learns of entries from the messages between replicas.
-  const stage = new Stage(world, Math.max(2, options.replicas), (entry) => {
-    for (const log of logs) log.committed(entry);
-  });
+  const follow = (entry: Entry): void => logs.forEach((log) => log.committed(entry));
+  const localBytes = options.seed % 2 === 0 ? LOCAL_BYTES : 0;
+  const stage = new Stage(world, Math.max(2, options.replicas), follow, localBytes);
   stage.resize(SIZES);
   const { cluster, counts } = stage;
   const workloads = logs.map(
@@ -70,12 +81,18 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
     const storms = workloads.map((workload) => storm(stage, workload));
     await play.run(stormMs / 4);
     upgrade?.();
+    // The other seeds stay at the feature level of the previous release.
+    if (options.seed % 5 !== 0) storms.push(finalize(stage));
     await play.run((3 * stormMs) / 4);
     stage.isStormy = false;
     cluster.endFaults();
     nemesis.stop();
     await finish("all calls end", storms);
+    stage.resize(STALL_SIZES);
     await finale(play);
+    if (play.violations.length === 0) {
+      await finish("the calls on a full disk end", [onFullDisk(stage, workloads)]);
+    }
     if (play.violations.length === 0) {
       await finish(
         "all jobs end",
@@ -115,11 +132,32 @@ async function storm(stage: Stage, workload: Workload): Promise<void> {
   await Promise.all(restores);
 }
 
+async function finalize(stage: Stage): Promise<void> {
+  await new Endpoint(stage).surely(({ replica }) => replica.levels.finalize({ isDryRun: false }));
+}
+
+async function onFullDisk(stage: Stage, workloads: readonly Workload[]): Promise<void> {
+  const members = stage.cluster.members();
+  const limit = async (freeBytes: number): Promise<void> => {
+    for (const machine of members) machine.limitDisk(freeBytes);
+    await Promise.all(members.map(async ({ log }) => log?.space.refresh()));
+  };
+  await limit(FULL_RATIO * STALL_SIZES.freeBytesMin);
+  const room = stage.cluster.leader()?.replica?.appends.admission.room();
+  if (room?.diskRejection("records") !== undefined) stage.count("fullDisks");
+  await Promise.all(workloads.map((workload) => workload.onFullDisk()));
+  await limit(Infinity);
+}
+
 function startUpkeep(stage: Stage): void {
   const random = stage.world.random("transfers");
   stage.isStormy = true;
   stage.every(15, () => stage.atLeader(({ replica }) => replica.retention.look()));
   stage.every(15, () => stage.atLeader(({ consumers }) => consumers.rewrite()));
+  stage.every(60, () => {
+    if (stage.cluster.leader()?.log?.tiering.status.fetches) stage.count("fetchingLeaders");
+    return Promise.resolve();
+  });
   // A transfer makes a leader load all state, without the idle time of other elections.
   stage.world.every(random, 20, () => {
     if (stage.isStormy) stage.cluster.transferLeadership(random);
@@ -151,7 +189,8 @@ function holdLevel({ cluster }: Stage, workloads: readonly Workload[]): () => vo
   for (const workload of workloads) workload.isBeforeUpgrade = true;
   return () => {
     const isNew = (job: Job): boolean =>
-      job.jobId !== undefined || GROUPS.some((group) => job.in[group].state === "cancelled");
+      job.jobId !== undefined ||
+      (job.stage === "appended" && GROUPS.some((group) => job.in[group].state === "cancelled"));
     for (const workload of workloads) {
       const { models, topic } = workload.clients;
       if (models.every((model) => model.some((job) => isNew(job) || topic === PRIORITIZED))) {

@@ -1,13 +1,24 @@
 /** Chooses the steps for one topic. Few ids and keys make the calls collide. */
-import type { Entry } from "../../src/base/index.ts";
+import { isDeepStrictEqual } from "node:util";
+import type { CancellableState, Entry } from "../../src/base/index.ts";
 import { restoreTo } from "../queues/restores.ts";
 import type { Stage } from "../queues/stage.ts";
+import { jobsIn } from "./bulk-rules.ts";
 import { Clients, PRIORITIZED } from "./clients.ts";
 import { Endpoint } from "./endpoint.ts";
 import { LogEvents } from "./log-events.ts";
-import { GROUPS, isOpen, isRedriven, isUnfinished, jobOf, statesOf } from "./model.ts";
+import {
+  GROUPS,
+  HIGH,
+  isOpen,
+  isRedriven,
+  isUnfinished,
+  jobOf,
+  lettersOf,
+  statesOf,
+} from "./model.ts";
 import type { Group, Job, Order } from "./model.ts";
-import { type Reference, SLEEP_MS } from "./rules.ts";
+import { isPending, type Reference, SLEEP_MS } from "./rules.ts";
 
 const IDS = 6;
 const KEYS = 3;
@@ -16,6 +27,15 @@ const BACKLOG_JOBS = 8;
 const RECENT_JOBS = 15;
 const UNANSWERED_MAX = 8;
 const RESTORED_STEPS = 15;
+/** After a failed `cancelJobs`, the model follows every subset of its jobs. */
+const BULK_JOBS_MAX = 7;
+/** A leader change can fail an attempt. */
+const FULL_DISK_ATTEMPTS = 3;
+const TURNS = 6;
+/** Such a job is ready as soon as it is appended. */
+const AT_ONCE = { key: undefined, dedupeId: undefined, delayMs: undefined };
+const LISTED = ["waiting", "active", "retrying", "dead", "finished"] as const;
+const CANCELLABLE = ["waiting", "delayed", "retrying", "dead"] as const;
 /** Long enough for the archive to get an entry, and short enough for it to keep it. */
 const RESTORE_AGE_MS = 2_500;
 
@@ -47,19 +67,43 @@ export class Workload {
       await clients.step(this.#produce(job));
     } else if (job?.stage === "appended" && stage.chance(0.03)) {
       await this.#reset(job, group);
+    } else if (stage.chance(0.07)) {
+      await this.#cancelAll(job, group);
+    } else if (job !== undefined && stage.chance(0.015)) {
+      await clients.step(clients.change("cancel", group, this.#referenceTo(job), true));
+    } else if (!this.isBeforeUpgrade && stage.chance(0.03)) {
+      await (stage.chance(0.5) ? this.#takeTurns(group) : this.#redriveTwice(group));
     } else {
-      const calls = Array.from({ length: 2 + stage.below(3) }, () =>
-        this.#soon(() => this.#call(job, group)),
-      );
-      await clients.step(...calls);
+      const counts = stage.chance(0.1) ? [this.#soon(() => clients.counts(group))] : [];
+      await clients.step(...this.#calls(2 + stage.below(3), job, group), ...counts);
     }
     if (clients.models.length === 1 && stage.chance(0.5)) return;
     const isUncertain = (each: Job): boolean =>
-      clients.models.some(
-        (model) => JSON.stringify(jobOf(model, each.serial)) !== JSON.stringify(each),
-      );
+      clients.models.some((model) => !isDeepStrictEqual(jobOf(model, each.serial), each));
     const uncertain = clients.models.length > 1 ? clients.model.filter(isUncertain) : [];
     await this.#audit([job, this.#anyOf(clients.model), ...uncertain]);
+  }
+
+  /** J9: on a full disk, which rejects new jobs, `cancelJobs` still succeeds. */
+  async onFullDisk(): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    const group = stage.pick(...GROUPS);
+    for (const state of CANCELLABLE) {
+      await clients.step(...this.#calls(2, this.#anyJob(), group));
+      if (state !== "dead" && jobsIn(clients.model, group, state).length > BULK_JOBS_MAX) continue;
+      for (let hasSucceeded = false, attempts = 0; !hasSucceeded; attempts++) {
+        if (attempts === FULL_DISK_ATTEMPTS) {
+          stage.cluster.report("J9", clients.endpoint.lastError);
+          return;
+        }
+        await this.#audit([]);
+        const call = clients.cancelAll(group, state);
+        await clients.step(call);
+        hasSucceeded = await call;
+      }
+    }
+    await this.#audit(clients.model.slice(-RECENT_JOBS));
   }
 
   /** J5: without faults, the workers get every job that is due. */
@@ -127,18 +171,108 @@ export class Workload {
     });
   }
 
+  #calls(length: number, job: Job | undefined, group: Group): Promise<void>[] {
+    return Array.from({ length }, () => this.#soon(() => this.#call(job, group)));
+  }
+
+  /** No count races with it, because that could see a part of its work. */
+  async #cancelAll(job: Job | undefined, group: Group): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    const sizeOf = (state: CancellableState): number =>
+      state === "dead"
+        ? Math.min(1, clients.model.flatMap((each) => lettersOf(each, group)).length)
+        : jobsIn(clients.model, group, state).length;
+    const states = CANCELLABLE.filter((each) => sizeOf(each) > 0 && sizeOf(each) <= BULK_JOBS_MAX);
+    const state = this.#anyOf(states);
+    if (state === undefined) return;
+    const cancel = async (): Promise<void> => {
+      await clients.cancelAll(group, state, stage.chance(0.35));
+    };
+    await clients.step(this.#soon(cancel), ...this.#calls(stage.below(3), job, group));
+    await clients.step(...GROUPS.map((each) => clients.counts(each)));
+  }
+
+  /** Jobs that fail and are due again at once compete with waiting ones. */
+  async #takeTurns(group: Group): Promise<void> {
+    const { clients } = this;
+    await this.#addJobs(TURNS / 2, HIGH);
+    for (let turn = 0; turn < TURNS; turn++) {
+      const serial = await this.#handleOne(group, "fail");
+      const job = jobOf(clients.model, serial ?? -1);
+      if (job !== undefined) {
+        await clients.step(clients.change("retry", group, this.#referenceTo(job)));
+      }
+    }
+  }
+
+  /** Two jobs die and are redriven one after the other, between new jobs. Some of their ids are reused before that. */
+  async #redriveTwice(group: Group): Promise<void> {
+    const { clients } = this;
+    for (let left = BACKLOG_JOBS; left > 0; left--) {
+      if ((await this.#handleOne(group, "done")) === undefined) break;
+    }
+    await this.#addJobs(2, 0);
+    const serials = [
+      await this.#handleOne(group, "reject"),
+      await this.#handleOne(group, "reject"),
+    ];
+    for (const serial of serials) {
+      await clients.step(this.#stage.sleep(50));
+      const job = jobOf(clients.model, serial ?? -1);
+      if (job === undefined) continue;
+      const reuses = this.#stage.chance(0.3) && job.jobId !== undefined;
+      if (reuses) await this.#reuseId(job);
+      await clients.step(clients.change("retry", group, this.#referenceTo(job)));
+      await this.#addJobs(1, job.partition);
+    }
+    await clients.step(clients.poll(group, 1));
+    await clients.step(clients.poll(group, 1));
+    for (let turn = 0; turn < TURNS / 2; turn++) await this.#handleOne(group, "done");
+  }
+
+  async #reuseId(job: Job): Promise<void> {
+    const { clients } = this;
+    for (const group of GROUPS) {
+      await clients.step(clients.change("cancel", group, this.#referenceTo(job)));
+    }
+    await clients.step(this.#produce(job, { ...AT_ONCE, partition: job.partition }));
+  }
+
+  async #addJobs(length: number, partition: number): Promise<void> {
+    if (this.clients.model.filter(isUnfinished).length >= 2 * BACKLOG_JOBS) return;
+    const jobId = (): string => `own${this.#serial + 1}`;
+    await this.clients.step(
+      ...Array.from({ length }, () =>
+        this.#produce(undefined, { ...AT_ONCE, partition, jobId: jobId() }),
+      ),
+    );
+  }
+
+  /** Resolves with the serial of the job, if the group has one to lease. */
+  async #handleOne(group: Group, outcome: "done" | "reject" | "fail"): Promise<number | undefined> {
+    const { clients } = this;
+    const { length } = clients.leases;
+    await clients.step(clients.poll(group, 1));
+    const lease = clients.leases[length];
+    if (lease !== undefined) await clients.step(clients.report(lease, outcome));
+    return lease?.serial;
+  }
+
   async #call(job: Job | undefined, group: Group): Promise<void> {
     const { clients } = this;
     const stage = this.#stage;
     const draw = stage.below(100);
     if (job === undefined || draw < 26) return this.#produce(stage.chance(0.4) ? job : undefined);
     if (draw < 30) return this.#retryProduce();
-    if (draw < 38) return clients.change("cancel", group, this.#referenceTo(job));
+    if (draw < 34 && !this.isBeforeUpgrade) return this.#changePending(job, group);
+    if (draw < 39) return clients.change("cancel", group, this.#referenceTo(job));
     if (draw < 42) return clients.lookUp(group, this.#referenceTo(job));
     if (draw < 44) return this.#redrive(group);
     if (draw < 51) {
-      const failed = clients.model.filter((each) =>
-        ["retrying", "dead"].includes(statesOf(each, group).join()),
+      const failed = clients.model.filter(
+        (each) =>
+          each.in[group].isAsleep || ["retrying", "dead"].includes(statesOf(each, group).join()),
       );
       return clients.change(
         "retry",
@@ -153,7 +287,15 @@ export class Workload {
     return clients.report(lease, stage.chance(0.65) ? "done" : setback);
   }
 
-  #produce(rival: Job | undefined): Promise<void> {
+  #changePending(other: Job, group: Group): Promise<void> {
+    const { clients } = this;
+    const { jobId = "unused" } = this.#anyOf([other, ...clients.model.filter(isPending)]) ?? other;
+    const method = this.#stage.pick("pending", "tryCancel", "reschedule");
+    if (method === "pending") return clients.pending(jobId);
+    return clients.change(method, group, { sent: { jobId } });
+  }
+
+  #produce(rival: Job | undefined, given: Partial<Order> = {}): Promise<void> {
     const { clients, isBeforeUpgrade } = this;
     const stage = this.#stage;
     const serial = ++this.#serial;
@@ -169,6 +311,7 @@ export class Workload {
       dedupeId: !hasId && stage.chance(0.4) ? `d${serial >> 4}` : undefined,
       delayMs: stage.chance(0.3) ? delayMs : undefined,
       isBeforeUpgrade: isBeforeUpgrade || undefined,
+      ...given,
     };
     return clients.produce(order);
   }
@@ -230,7 +373,8 @@ export class Workload {
           ? []
           : GROUPS.map((group) => clients.lookUp(group, this.#referenceTo(job))),
       ),
-      clients.list(stage.pick(...GROUPS), stage.pick("waiting", "active", "retrying", "dead")),
+      clients.list(stage.pick(...GROUPS), stage.pick(...LISTED)),
+      clients.counts(stage.pick(...GROUPS)),
     );
   }
 

@@ -25,17 +25,20 @@ export class Stage {
   readonly #servers: Server[] = [];
   readonly #random: Random;
 
-  /** Another subject passes `follow`, which gets the committed entries in place of the checker. */
-  constructor(world: World, replicas: number, follow?: (entry: Entry) => void) {
+  /**
+   * Another subject passes `follow`, which gets the committed entries in place of the checker. With `localBytes`, the
+   * servers evict the rest of their log.
+   */
+  constructor(world: World, replicas: number, follow?: (entry: Entry) => void, localBytes = 0) {
     this.world = world;
     this.#random = world.random("queues");
     this.objects = new Objects(world.random("objects"));
     const archive = {
       bucket: new Bucket(world, "bucket", NO_STORE_FAULTS, this.objects.store),
-      localBytes: 0,
+      localBytes,
       retentionMs: ARCHIVE_RETENTION_MS,
       limits: { packIntervalMs: 1_000 },
-      beginsTiering: () => false,
+      beginsTiering: () => localBytes > 0,
       onDiskCall: () => undefined,
       count: () => undefined,
     };

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ProglogError } from "#base";
 import type { JobPosition } from "#base";
 import { findPartition } from "#server/service";
 import { Delays } from "../delays/delays.ts";
@@ -116,4 +117,24 @@ test("a postponed job is queued once it is due, as the counts say", () =>
     assert.deepEqual(await sizes(), [1, 0]);
     await rig.pass(1_001);
     assert.deepEqual(await sizes(), [0, 1]);
+  }));
+
+test("a lookup by position keeps its outcome, and lacks only the id, while the record cannot be read", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("x", { jobId: "a" })]);
+    await rig.report(resultOf(await rig.leaseOne()));
+    await rig.failOver();
+    const jobs = await rig.consumers.jobs();
+    const lookUp = async (job: JobPosition): Promise<unknown[]> => {
+      const { state, jobId } = await jobs.stateOf(KEY, job, CALLER);
+      return [state, jobId];
+    };
+    const failure = new ProglogError("UNAVAILABLE", "the archive does not respond");
+    const log = findPartition(rig.topics, ORDERS);
+    const { mock } = t.mock.method(log, "read", () => Promise.reject(failure));
+    assert.deepEqual(await lookUp({ offset: 0 }), ["finished", undefined]);
+    assert.deepEqual(await lookUp({ jobId: "a" }), ["finished", "a"]);
+    await assert.rejects(detailsOf(rig, { offset: 0 }), failure);
+    mock.restore();
+    assert.deepEqual(await lookUp({ offset: 0 }), ["finished", "a"]);
   }));

@@ -1,0 +1,136 @@
+/** The order of leases within a priority: the place of a redriven job, and the turns of due and waiting jobs. */
+import {
+  HIGH,
+  isOpen,
+  isRedriven,
+  jobOf,
+  readyIn,
+  twinsOf,
+  withJob,
+  withProgress,
+} from "./model.ts";
+import type { Group, Job, Model } from "./model.ts";
+
+type Kind = "due" | "waiting";
+
+/** Gives the jobs that a call has redriven their place. `isStored` says whether that survives a leader change. */
+export function withPlaces(before: Model, after: Model, group: Group, isStored: boolean): Model {
+  const isNew = (job: Job, at: number): boolean =>
+    before[at]?.in[group].state === "dead" && job.in[group].state === "waiting";
+  if (!after.some(isNew)) return after;
+  const ends: number[] = [0, 0, 0];
+  for (const { stage, partition, offset } of before) {
+    if (stage === "appended") ends[partition] = Math.max(ends[partition] ?? 0, offset + 1);
+  }
+  const ahead = contendersIn(before, group)
+    .filter((job) => isFresh(job, group))
+    .map(({ serial }) => serial);
+  const place = { ends, ahead, isStored };
+  return after.map((job, at) => (isNew(job, at) ? withProgress(job, group, { place }) : job));
+}
+
+/** A redriven job does not wait for a job that has been held up since. Call this when such a hold can begin or end. */
+export function withoutHeldUp(model: Model, group: Group): Model {
+  const placed = model.filter((job) => job.in[group].place?.ahead.length);
+  if (placed.length === 0) return model;
+  const free = new Set(contendersIn(model, group).map(({ serial }) => serial));
+  return placed.reduce((jobs, job) => {
+    const { place } = job.in[group];
+    const ahead = place?.ahead.filter((serial) => free.has(serial)) ?? [];
+    return withJob(jobs, withProgress(job, group, { place: place && { ...place, ahead } }));
+  }, model);
+}
+
+/** The jobs that were waiting when this job was redriven, and must still run before it. */
+export function predecessorsOf(
+  model: Model,
+  job: Job,
+  group: Group,
+  hasPriorities: boolean,
+): Job[] {
+  const { place } = job.in[group];
+  if (place === undefined) return [];
+  const ofKey = twinsOf(model, job, group).filter(
+    (twin) => isOpen(twin, group) && !isRedriven(twin, group) && isBefore(twin, place.ends),
+  );
+  const others = contendersIn(model, group).filter(({ serial }) => place.ahead.includes(serial));
+  return [...ofKey, ...others].filter((other) => isPeer(job, other, hasPriorities));
+}
+
+/**
+ * The redriven jobs that must run before this job, because it was appended after their redrive. This is exact only
+ * at the normal and low priority. Other jobs do not wait while the leader reads the letters.
+ */
+export function redrivenBefore(model: Model, job: Job, group: Group): Job[] {
+  if (!isFresh(job, group) || job.partition === HIGH) return [];
+  return contendersIn(model, group).filter(({ partition, in: { [group]: progress } }) => {
+    const { place } = progress;
+    return partition === job.partition && place?.isStored === true && !isBefore(job, place.ends);
+  });
+}
+
+/** Follows one group's leases for as long as they are granted one by one, by one leader, and during no read. */
+export class Turns {
+  #leader: object | undefined;
+  /** The kind of the latest lease, by priority. */
+  readonly #latest = new Map<number, Kind>();
+
+  forget(): void {
+    this.#latest.clear();
+  }
+
+  /** `model` is from before the lease. Returns undefined if the other kind did not compete. */
+  take(
+    leader: object,
+    model: Model,
+    group: Group,
+    serial: number,
+    hasPriorities: boolean,
+  ): "toDue" | "toWaiting" | "unfair" | undefined {
+    if (leader !== this.#leader) this.forget();
+    this.#leader = leader;
+    const job = jobOf(model, serial);
+    const kind = job && kindOf(job, group);
+    if (job === undefined || kind === undefined) {
+      this.forget();
+      return undefined;
+    }
+    const priority = hasPriorities ? job.partition : 0;
+    const last = this.#latest.get(priority);
+    const hasRival = contendersIn(model, group).some(
+      (other) => isPeer(job, other, hasPriorities) && (kindOf(other, group) ?? kind) !== kind,
+    );
+    this.#latest.set(priority, kind);
+    if (!hasRival || last === undefined) return undefined;
+    if (last === kind) return "unfair";
+    return kind === "due" ? "toDue" : "toWaiting";
+  }
+}
+
+/** The ready jobs that wait for no other job with their id or key. The manual leaves the order of such rivals open. */
+function contendersIn(model: Model, group: Group): Job[] {
+  const open = model.filter((job) => isOpen(job, group));
+  const hasRival = (job: Job): boolean =>
+    open.some((other) => other !== job && job.jobId !== undefined && other.jobId === job.jobId) ||
+    twinsOf(open, job, group).some((twin) => isRedriven(twin, group));
+  return readyIn(model, group).filter((job) => !hasRival(job));
+}
+
+/** Undefined for a redriven job that has not run, and for a postponed one that `retryJob` has made due. */
+function kindOf(job: Job, group: Group): Kind | undefined {
+  if (job.in[group].state === "retrying") return "due";
+  return isFresh(job, group) ? "waiting" : undefined;
+}
+
+function isFresh(job: Job, group: Group): boolean {
+  const { letter, hasRun = false } = job.in[group];
+  return letter === undefined && !hasRun;
+}
+
+function isBefore({ partition, offset }: Job, ends: readonly number[]): boolean {
+  return offset < (ends[partition] ?? 0);
+}
+
+function isPeer(job: Job, other: Job, hasPriorities: boolean): boolean {
+  return !hasPriorities || other.partition === job.partition;
+}
