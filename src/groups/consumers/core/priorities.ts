@@ -259,8 +259,10 @@ export class PriorityOrder {
   #advance(source: Source, aheadRecords: number, to?: number): Step {
     const records = this.#recordsOf(source);
     if (source.cursor >= records.end) return undefined;
+    const { cursor } = source;
     let lane = advance(source, records, this.#budget, hasReservedLane, to);
-    if (lane === "end") return undefined;
+    // The cursor can reach a redrive's mark without opening a lane. Those letters precede all lower priorities.
+    if (lane === "end") return source.cursor > cursor ? "again" : undefined;
     if (lane === "paused") return "again";
     if (lane === "reading") return this.#awaitRead(source, source.cursor, "cursor");
     const steps = Math.min(aheadRecords, this.#budget.steps >> 1);

@@ -180,3 +180,15 @@ test("at their limit, marks merge forward, and the oldest stays", () => {
   queue.core.delete(queue.group);
   assert.equal(queue.core.context.markNumbers.total, 0);
 });
+
+test("an urgent letter goes first, even if the last record before its redrive is gone", () => {
+  const queue = new Queue("key", true);
+  const high = queue.partitions[1] ?? assert.fail();
+  queue.origins = [1];
+  // The normal record needs no step of its cursor, which would make the group look at the letter again.
+  queue.report(queue.add(1).lease()[0] ?? assert.fail(), "release");
+  high.keys = [NO_KEY, undefined];
+  queue.redrive(0);
+  const order = Array.from({ length: 3 }, () => queue.lease({ maxLeases: 1 })[0]?.source.partition);
+  assert.deepEqual(order, [1, -1, 0]);
+});
