@@ -155,7 +155,7 @@ export function lettersOf(job: Job, group: Group): readonly number[] {
 export function statesOf(job: Job | undefined, group: Group): JobReport["state"][] {
   if (job === undefined) return ["unknown"];
   const { state, isObscured = false, isBeforeReset = false } = job.in[group];
-  if (isLost(job, group) && ["waiting", "retrying", "dead"].includes(state)) {
+  if (isLost(job, group) && ["waiting", "retrying", "dead", "unknown"].includes(state)) {
     return job.in[group].mayBeCancelled ? ["unknown", "cancelled"] : ["unknown"];
   }
   const mayBeUnknown =
