@@ -165,7 +165,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "closed-lane-stays-stored",
     file: "src/groups/consumers/core/dispatcher.ts",
-    find: "        else writer.closed(lane.key);\n",
+    find: "          writer.closed(lane.key);\n",
     replace: "",
     why: "the state grows with each key, and the next leader repeats finished records",
   },

@@ -116,7 +116,7 @@ test("finished jobs of cold segments are listed in the order of their appends", 
   await using client = connect(agent.rpcAddress);
   const listed: unknown[] = [];
   for await (const { record } of client.topic("wide").jobs("g", { state: "finished" })) {
-    listed.push(record?.text().replace(LARGE, ""));
+    listed.push(record.text().replace(LARGE, ""));
   }
   assert.deepEqual(listed, names.toReversed());
   assert.ok(agent.replica.tiering.fetches > 0);

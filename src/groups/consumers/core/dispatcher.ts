@@ -384,10 +384,13 @@ export class Dispatcher {
       else if (cancelled !== undefined) writer.cancelled(cancelled, false);
       for (const lane of lanes) {
         lane.changedBytes = 0;
-        if (isOpen(lane)) writer.lane(lane, lane.error && ERROR_APART);
-        else writer.closed(lane.key);
-        if (isOpen(lane) && storesPostponement(lane)) writer.postponed(lane.key);
-        if (isOpen(lane) && this.#hasNewError(lane)) errors.push(storedErrorOf(lane));
+        if (!isOpen(lane)) {
+          writer.closed(lane.key);
+          continue;
+        }
+        writer.lane(lane, lane.error && ERROR_APART);
+        if (storesPostponement(lane)) writer.postponed(lane.key);
+        if (this.#hasNewError(lane)) errors.push(storedErrorOf(lane));
       }
     }
     return {
