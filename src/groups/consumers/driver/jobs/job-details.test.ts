@@ -138,3 +138,23 @@ test("a lookup by position keeps its outcome, and lacks only the id, while the r
     mock.restore();
     assert.deepEqual(await lookUp({ offset: 0 }), ["finished", "a"]);
   }));
+
+test("a leader that is deposed during a lookup does not report the job without its id", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("x", { jobId: "a" })]);
+    await rig.report(resultOf(await rig.leaseOne()));
+    const log = findPartition(rig.topics, ORDERS);
+    const read = log.read.bind(log);
+    const deposed: typeof read = (...call) => {
+      rig.consumers.close();
+      return read(...call);
+    };
+    t.mock.method(log, "read", deposed);
+    for (const waits of [false, true]) {
+      await rig.failOver();
+      const jobs = await rig.consumers.jobs();
+      const job = { offset: 0 };
+      const lookup = waits ? jobs.waitFor(KEY, [job], 0, CALLER) : jobs.stateOf(KEY, job, CALLER);
+      await assert.rejects(lookup, { code: "NOT_LEADER" });
+    }
+  }));

@@ -60,7 +60,7 @@ export class Jobs {
     return this.#watching(key, 1, caller, async () => {
       const job = new JobReference(this.#host, key.topic, position, caller);
       const [finding] = await this.#find(key, [job], caller);
-      if (this.#mayHaveIds(key)) await job.readId();
+      await this.#readIds(key, [job]);
       return job.report(finding as Finding);
     });
   }
@@ -130,14 +130,14 @@ export class Jobs {
       for (;;) {
         const findings = await this.#find(key, jobs, caller);
         for (const job of jobs) job.pin();
-        const ended: JobReport[] = [];
-        const mayHaveIds = this.#mayHaveIds(key);
-        for (const [index, finding] of findings.entries()) {
-          if (finding.mayHaveEnded !== undefined) continue;
-          const job = jobs[index] as JobReference;
-          if (mayHaveIds) await job.readId();
-          ended.push({ index, ...job.report(finding) });
-        }
+        const hasEnded = (index: number): boolean => findings[index]?.mayHaveEnded === undefined;
+        await this.#readIds(
+          key,
+          jobs.filter((_, index) => hasEnded(index)),
+        );
+        const ended = jobs.flatMap((job, index) =>
+          hasEnded(index) ? { index, ...job.report(findings[index] as Finding) } : [],
+        );
         const leftMs = untilMs - clock.monotonic();
         if (ended.length > 0 || leftMs <= 0) return ended;
         await this.#changeOf(findings, leftMs, caller.signal);
@@ -165,8 +165,11 @@ export class Jobs {
   }
 
   /** Only a topic with a delayed topic can have ids. Other lookups are spared the read of the record. */
-  #mayHaveIds({ topic }: ConsumerKey): boolean {
-    return this.#host.delays.topics.find(topic) !== undefined;
+  async #readIds({ topic }: ConsumerKey, jobs: readonly JobReference[]): Promise<void> {
+    const mayHaveIds = this.#host.delays.topics.find(topic) !== undefined;
+    for (const job of mayHaveIds ? jobs : []) await job.readId();
+    // A deposed leader has closed its cache, so it would report the jobs without their ids.
+    if (this.#ended !== undefined) throw this.#ended;
   }
 
   async #watching<T>(
