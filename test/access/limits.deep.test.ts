@@ -56,11 +56,11 @@ test("limits of a server refuse or drop for one subject, and say so", async (t) 
       const [response] = (await once(get(url, { agent }), "response")) as [IncomingMessage];
       return response.on("error", () => undefined).statusCode;
     };
-    const statuses = await Promise.all(Array.from({ length: 37 }, () => follow(alice)));
-    assert.deepEqual(
-      statuses.filter((each) => each !== 200),
-      [429],
-    );
+    // The principal's share has room for 36 streams. Each has its own connection, so they can also use the reserve.
+    const statuses = await Promise.all(Array.from({ length: 42 }, () => follow(alice)));
+    const rejected = statuses.filter((each) => each !== 200);
+    assert.deepEqual(new Set(rejected), new Set([429]));
+    assert.ok(rejected.length <= 42 - 36, `${rejected.length} were rejected`);
     assert.equal(await follow(bob), 200);
     await assertReported("waiting_reads", "rejected");
   });
@@ -81,9 +81,11 @@ test("limits of a server refuse or drop for one subject, and say so", async (t) 
         call.on("error", ({ code }: { code: status }) => resolve(code));
       });
     };
+    // A principal has two backups, and a reserve of one for another connection.
+    for (let count = 0; count < 3; count++) assert.equal(await begin(alice), status.OK);
     assert.deepEqual(
-      [await begin(alice), await begin(alice), await begin(alice), await begin(bob)],
-      [status.OK, status.OK, status.RESOURCE_EXHAUSTED, status.OK],
+      [await begin(alice), await begin(bob)],
+      [status.RESOURCE_EXHAUSTED, status.OK],
     );
     await assertReported("backups", "rejected");
   });
