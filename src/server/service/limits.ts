@@ -143,6 +143,8 @@ export const topicChecksPerTurn = 256;
  */
 export const shortStepsPerTurn = 100;
 export const shortStepsMsPerTurn = 5;
+/** The steps of a turn that do not count against `shortStepsMsPerTurn`. */
+export const shortStepsUntimedMax = 7;
 /** The maximum number of subjects in the `HiddenTopics` cache. Each takes up to 9 bytes per topic. */
 export const listSubjectsMax = 64;
 

@@ -36,28 +36,40 @@ test("a burst of steps is spread over turns in its order, and another client doe
   assert.ok(steps.tryTake(), "the budget is free again");
 });
 
-/** Runs four steps that each take the given times, and returns the most that have run in one turn. */
+const STEPS = 3 * limits.shortStepsUntimedMax;
+
+/** Runs steps that each take the given times, and returns the most that have run in one turn. */
 async function mostPerTurn(t: TestContext, wallMs: number, cpuMs: number): Promise<number> {
   using counter = new TurnCounter();
   t.mock.method(performance, "now", () => counter.total * wallMs);
   t.mock.method(process, "cpuUsage", () => ({ user: 1_000 * counter.total * cpuMs, system: 0 }));
   const steps = new ShortSteps();
-  for (let step = 0; step < 4; step++) run(steps, "", () => counter.count());
+  for (let step = 0; step < STEPS; step++) run(steps, "", () => counter.count());
   for (let turn = 0; turn < 5; turn++) await nextTurn();
-  assert.equal(counter.total, 4);
+  assert.equal(counter.total, STEPS);
   return counter.busiest;
 }
 
 const SLOW_MS = limits.shortStepsMsPerTurn + 1;
 
-test("slow steps end a turn early, but each turn runs one", async (t) => {
-  assert.equal(await mostPerTurn(t, SLOW_MS, SLOW_MS), 1);
+test("slow steps end a turn early, after the untimed ones", async (t) => {
+  assert.equal(await mostPerTurn(t, SLOW_MS, SLOW_MS), limits.shortStepsUntimedMax + 1);
 });
 
 test("waiting for a CPU does not end a turn", async (t) => {
-  assert.equal(await mostPerTurn(t, 10 * SLOW_MS, 0.1), 4);
+  assert.equal(await mostPerTurn(t, 10 * SLOW_MS, 0.1), STEPS);
 });
 
 test("the CPU time of other threads does not end a turn", async (t) => {
-  assert.equal(await mostPerTurn(t, 0.1, SLOW_MS), 4);
+  assert.equal(await mostPerTurn(t, 0.1, SLOW_MS), STEPS);
+});
+
+test("lone steps rarely read the CPU time", async (t) => {
+  const { mock } = t.mock.method(process, "cpuUsage");
+  const steps = new ShortSteps();
+  for (let turn = 0; turn < 2 * (limits.shortStepsUntimedMax + 1); turn++) {
+    assert.ok(steps.tryTake());
+    await nextTurn();
+  }
+  assert.equal(mock.callCount(), 2);
 });

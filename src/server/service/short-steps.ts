@@ -3,9 +3,6 @@ import type { Sharer } from "#base";
 import { processCpuMs } from "#threads";
 import * as limits from "./limits.ts";
 
-/** Reading the CPU time is a system call, so turns that begin within this time share one reading. */
-const CPU_SAMPLE_MS = 1;
-
 /**
  * Limits the short steps of requests, such as starting one or writing its response, per event loop turn. Node handles
  * all readable sockets in one turn, and one commit can complete a thousand requests. Each step is cheap, but together
@@ -13,6 +10,9 @@ const CPU_SAMPLE_MS = 1;
  *
  * The budget is CPU time. Time spent waiting for a CPU must not count: a starved server would then take only one or two
  * steps per turn, and spend its little CPU time on the overhead of turns and of small commits.
+ *
+ * The first `shortStepsUntimedMax` steps are only counted, even if they span several turns. A quiet server takes about
+ * one step per turn, and timing each turn would cost it several percent of its CPU time.
  *
  * A connection or call has at most one waiting step, so their limits bound the queue.
  */
@@ -26,7 +26,7 @@ export class ShortSteps {
 
   /** Returns true if a step may run now. Otherwise, pass the step to `defer`. No step overtakes a deferred one. */
   tryTake(): boolean {
-    this.#scheduleEnd();
+    if (this.#takenInTurn >= limits.shortStepsUntimedMax) this.#scheduleEnd();
     return this.#waiting.length === 0 && this.#take();
   }
 
@@ -43,8 +43,12 @@ export class ShortSteps {
   }
 
   #take(): boolean {
+    if (this.#takenInTurn < limits.shortStepsUntimedMax) {
+      this.#takenInTurn += 1;
+      return true;
+    }
     const nowMs = performance.now();
-    if (this.#takenInTurn === 0 && nowMs - this.#beganAtMs > CPU_SAMPLE_MS) {
+    if (this.#takenInTurn === limits.shortStepsUntimedMax) {
       this.#beganAtMs = nowMs;
       this.#beganAtCpuMs = processCpuMs();
     }
