@@ -106,7 +106,10 @@ export async function besideBackfill(
     await producer.connect();
     for (const consumer of consumers) {
       await consumer.subscribe({ topic: TOPICS.quiet });
+      // If the first join fails, as on a Kafka broker that has just started, `run` resolves and tries again later.
+      const joined = new Promise((resolve) => consumer.on(consumer.events.GROUP_JOIN, resolve));
       await consumer.run({ autoCommit: false, eachBatch: () => Promise.resolve() });
+      await joined;
     }
     const append = (): Promise<unknown> =>
       ours?.topic(topic).produce({ value: "order" }) ??
