@@ -14,6 +14,8 @@ type Step = (typeof STEPS)[number];
 
 const JOBS = 16_000;
 const WARM_UP_ROUNDS = 2;
+/** A round varies by a fifth, so the usual five pairs cannot resolve a difference of 5 %. */
+const PAIRS = 21;
 
 interface Version {
   readonly calls: JobCalls;
@@ -50,7 +52,7 @@ export async function compareJobCosts(
 
   const jobs = JOBS / (context.quick ? 8 : 1);
   const pairs: Record<Step, Paired[]> = { enqueue: [], handle: [] };
-  for (let round = -WARM_UP_ROUNDS; round < pairsOf(context); round++) {
+  for (let round = -WARM_UP_ROUNDS; round < (context.quick ? pairsOf(context) : PAIRS); round++) {
     for (const step of STEPS) {
       const value = await microsPerJob({ server: ourServer, client: ourClient }, step, jobs);
       const limit = await microsPerJob({ server: theirServer, client: theirClient }, step, jobs);
