@@ -15,7 +15,8 @@ import { AgentProcess } from "../support/agent.ts";
 import { installRelease } from "./upgrade.ts";
 
 const QUEUES = 150;
-const RUNS = ["new", "old", "new", "new", "old", "new", "new", "new"];
+/** The old release creates the log, because a redrive would raise the level of a new one. */
+const RUNS = ["old", "new", "old", "new", "new", "old", "new", "new", "new"];
 const ORDERS = ["key", "partition", "none"] as const;
 /** Steps are random, so some lack a letter or a dead-letter queue, or collide with a redrive. */
 const EXPECTED = ["UNKNOWN_LOG", "INVALID_ARGUMENT", "GROUP_IN_USE"];
