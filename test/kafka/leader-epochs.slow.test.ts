@@ -4,8 +4,10 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { ColdRead, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { ReplicaPartition } from "../../src/cluster/replica/replica-partition.ts";
 import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
+import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import {
   DELETE_RECORDS,
   LIST_OFFSETS,
@@ -65,6 +67,19 @@ function stopClock(t: TestContext): (ms: number) => void {
   t.mock.method(performance, "now", () => nowMs);
   return (ms) => void (nowMs += ms);
 }
+
+test("the end of an epoch covers all committed records, or the request fails", async (t) => {
+  await using scene = await afterRuns(t, ["a"]);
+  const batch = encodeBatch([{ value: Buffer.from("v") }], { nowMs: 1 });
+  const { appends } = scene.server.agent.replica;
+  const { mock } = t.mock.method(ClusterLog.prototype, "readBarrier");
+  mock.mockImplementationOnce(async () => {
+    await appends.appendBatch(batch, { to: { topic: TOPIC, partition: 0 } });
+  });
+  assert.deepEqual(await scene.endOf(1), [2, 1]);
+  mock.mockImplementationOnce(() => Promise.reject(new ProglogError("NOT_LEADER", "deposed")));
+  await assert.rejects(scene.endOf(1), { actual: KAFKA_ERROR.notLeader });
+});
 
 test("the end of each epoch is exact, wherever it lies", async (t) => {
   const runs = ["a", "b".repeat(37), "", "cc", "d".repeat(70)];

@@ -110,11 +110,14 @@ export async function offsetForLeaderEpoch(
   { topics }: RequestOf<typeof OFFSET_FOR_LEADER_EPOCH>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
+  // Another server may have sent the consumer committed records that this one has not applied yet. An end below them
+  // would look like a truncation.
+  const isCurrent = call.topics.isLeading && (await call.catchUp());
   const access = call.access();
   const epochs = epochLookup(call, serviceLimits.kafkaEpochEndsMs);
   const responses = await mapPartitions(call, topics, async (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
-    const log = call.partition(topic, partition, access);
+    const log = call.partition(topic, partition, access, isCurrent && call.topics.isLeading);
     if (typeof log === "number") return { partition, errorCode: log };
     const errorCode = epochError(currentLeaderEpoch, epochs.term);
     if (errorCode !== KAFKA_ERROR.none) return { partition, errorCode };
