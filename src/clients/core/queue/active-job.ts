@@ -73,7 +73,7 @@ export class HandledJob<Data> implements ActiveJob<Data> {
       checkQueueOptions(target, "job.add()", options, JOB_OPTIONS);
       const fields = fieldsOf(target, options);
       // A queue's context is registered as a typed topic.
-      this.#record.produce(target as unknown as OutputTopic, data as never, fields);
+      this.#record.produce(target as unknown as OutputTopic, data, fields);
       return { id: fields.jobId };
     };
   }
