@@ -28,7 +28,7 @@ import { CALLER } from "../../../src/groups/consumers/driver/testing/jobs.ts";
 import { PatternMatches } from "../../../src/groups/kafka/driver/pattern-matches.ts";
 import { LaneKeys } from "../../../src/groups/consumers/driver/lane-keys.ts";
 import { ManualClock } from "../../log/manual-clock.ts";
-import { startCluster } from "../../support/cluster.ts";
+import { PATIENT, startCluster } from "../../support/cluster.ts";
 import {
   assertShare,
   beyond,
@@ -321,7 +321,10 @@ export const GROUPS: Readonly<Record<string, Resource>> = {
     limits: ["job_waits"],
     only: isAnonymous,
     run: async (observer, t) => {
-      const cluster = await startCluster(t, 2, { optionsFor: () => ({ observer }) });
+      // An election would end the waits, and so free their share.
+      const cluster = await startCluster(t, 2, {
+        optionsFor: () => ({ observer, timing: PATIENT }),
+      });
       const leader = await cluster.untilLed();
       const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
       await using alice = new ClusterClient(follower.rpcAddress, {
