@@ -21,6 +21,7 @@ import { Nemesis } from "./nemesis.ts";
 import { checkMinimums, checkVacuity, figuresOf, secondRows } from "./outcome.ts";
 import type { Figures, Outcome } from "./outcome.ts";
 import { plantedMain } from "./planted.ts";
+import { watchForStall } from "./stall.ts";
 import { waitUnless } from "./wait.ts";
 import { BUSY_MACHINE, IDLE_MACHINE, TICK_MS, Waits } from "./waits.ts";
 import { Watch } from "./watch.ts";
@@ -53,6 +54,9 @@ const WRITERS_PATIENCE_MS = 90_000;
 /** A run on a slow machine continues until enough has happened, but not for longer than this. */
 const OVERTIME_MS_MAX = 600_000;
 const OVERTIME_LOOK_MS = 1_000;
+const OVERTIME_REPORT_MS = 60_000;
+/** Far longer than the synchronous comparison of the servers' files after a long run. */
+const STALL_MS_MAX = 300_000;
 
 /** Runs servers under load with faults, then checks the results. */
 export async function run(options: RunOptions): Promise<Outcome> {
@@ -72,6 +76,7 @@ export async function run(options: RunOptions): Promise<Outcome> {
     wires: options.wires,
   });
   const parts: Part[] = [];
+  using _stallWatch = watchForStall(STALL_MS_MAX);
   try {
     return await Promise.race([storm(lab, parts, options), ended(options.signal)]);
   } finally {
@@ -154,13 +159,16 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
     );
     void keepTime(waits, watch, signal);
     await Promise.race([warmedUp(waits, journal), clients]);
-    void untilEnough(runMs, lacks, tell, signal).then(() => faultsOver.abort());
+    // A run with a violation has failed, whatever else happens.
+    const missing = (): Violation[] => (journal.violations.length > 0 ? [] : lacks());
+    void untilEnough(runMs, missing, tell, signal).then(() => faultsOver.abort());
     const begunMs = journal.nowMs;
     tell("the faults begin");
     await Promise.race([nemesis.run(), clients]);
     stormSeconds = (journal.nowMs - begunMs) / 1_000;
     tell("the faults are over");
     healedMs = await heal(lab, watch, journal);
+    tell("the load ends");
     loadOver.abort();
     await within(WRITERS_PATIENCE_MS, clients, () =>
       journal.violate(
@@ -212,11 +220,14 @@ async function untilEnough(
   signal: AbortSignal,
 ): Promise<void> {
   await waitUnless(runMs, signal);
-  if (!signal.aborted) {
-    for (const { message } of lacks()) tell(`the run continues, because ${message}`);
-  }
   const endMs = performance.now() + OVERTIME_MS_MAX;
-  while (!signal.aborted && performance.now() < endMs && lacks().length > 0) {
+  for (let reportMs = 0; !signal.aborted && performance.now() < endMs;) {
+    const missing = lacks();
+    if (missing.length === 0) return;
+    if (performance.now() >= reportMs) {
+      for (const { message } of missing) tell(`the run continues, because ${message}`);
+      reportMs = performance.now() + OVERTIME_REPORT_MS;
+    }
     await waitUnless(OVERTIME_LOOK_MS, signal);
   }
 }
