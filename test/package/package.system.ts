@@ -19,16 +19,11 @@ import { pathToFileURL } from "node:url";
 
 import { runExamples, saveExamples } from "../repository/examples.ts";
 import { clone, needsClone, useEntries } from "../support/package.ts";
-import {
-  freePorts,
-  makeFolder,
-  type Program,
-  runProgram,
-  startProgram,
-} from "../support/program.ts";
+import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { firstSession } from "../support/sessions.ts";
 import { checkManual } from "./manual.ts";
+import { addKafkaJs } from "./project.ts";
 import { useLibraries } from "./use-libraries.ts";
 
 const README = readFileSync(join(root, "README.md"), "utf8");
@@ -68,24 +63,21 @@ function installedPackages(cwd: string): string[] {
   return readdirSync(join(cwd, "node_modules")).filter((name) => !name.startsWith("."));
 }
 
-/** Uses the package installed in `cwd`, and calls `more` while its server runs. */
-async function usePackage(
-  t: TestContext,
-  cwd: string,
-  more?: (server: Program) => Promise<void>,
-): Promise<void> {
+/** Uses the package installed in `cwd`, and runs the programs of the README with it. */
+async function usePackage(t: TestContext, cwd: string): Promise<void> {
   checkManual(join(cwd, "node_modules", "proglog"));
   const env = freePorts(join(makeFolder(t), "data"));
   const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd, env });
   firstSession(server.http ?? "no HTTP");
   assert.equal(useEntries(cwd, server.grpc), "used\n");
-  await more?.(server);
+  saveExamples(README, cwd, server);
+  await runExamples(t, README, cwd, server);
   assert.equal(await server.end("SIGTERM"), 0, server.stderr());
   await useLibraries(t, cwd);
 }
 
 test(
-  "a clone of a project set up by the README passes npm ci and the example without the checkout",
+  "a clone of a project set up by the README passes npm ci and its programs without the checkout",
   needsClone,
   async (t) => {
     const [, commands] = /^```sh\n([^`]*^npm pack [^`]*)^```/m.exec(README + CLIENT_GUIDE) ?? [];
@@ -109,15 +101,12 @@ test(
       LEFTOVERS.filter((name) => existsSync(join(cwd, "node_modules", "proglog", name))),
       [],
     );
-    await usePackage(t, cwd, async (server) => {
-      saveExamples(README, cwd, server);
-      await runExamples(t, README, cwd, server);
-    });
+    await usePackage(t, cwd);
   },
 );
 
 test(
-  "npm install of a git URL works, with npx proglog dev and each entry point",
+  "npm install of a git URL works, with npx proglog dev, each entry point and the README's programs",
   needsClone,
   async (t) => {
     const folder = makeFolder(t);
@@ -126,6 +115,7 @@ test(
     const url = `git+${pathToFileURL(clone(folder)).href}`;
     runProgram("npm", ["install", url, "--omit=dev", "--no-audit", "--no-fund"], { cwd });
     assert.deepEqual(installedPackages(cwd), ["proglog"]);
+    addKafkaJs(cwd);
     await usePackage(t, cwd);
   },
 );

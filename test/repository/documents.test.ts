@@ -14,7 +14,7 @@ import { metricNamesIn } from "./metric-names.ts";
 import { LAYERS } from "./layer-rules.ts";
 import { findFiles, findShellComments, findSnippets } from "./snippets.ts";
 
-const README_LINES_MAX = 130;
+const README_LINES_MAX = 155;
 
 const { files } = JSON.parse(readDocument("package.json")) as { files: string[] };
 
@@ -63,11 +63,16 @@ describe("documents", () => {
     assert.ok(lines <= README_LINES_MAX, `the README has ${lines} lines`);
   });
 
-  test("the README's queue is the one that the guide runs", () => {
-    const [, code = ""] =
-      /```ts\n([^`]*client\.queue[^`]*)```/.exec(readDocument("README.md")) ?? [];
-    assert.notEqual(code, "");
-    assert.ok(findSnippets(readDocument("docs/queues.md"))[0]?.text.includes(code));
+  test("the README has a queue and a Kafka test, both marked to be run and compared", () => {
+    const page = readDocument("README.md");
+    const files = findFiles(page);
+    assert.match(files.get("queue.mjs") ?? "", /client\.queue\(/);
+    assert.match(files.get("broker.mjs") ?? "", /from "kafkajs"/);
+    const compared = findSnippets(page).filter(({ printed }) => printed !== undefined);
+    assert.deepEqual(
+      compared.map(({ text }) => text),
+      ["node queue.mjs", "node broker.mjs"],
+    );
   });
 
   test("the paths in src/ that they name exist", () => {
