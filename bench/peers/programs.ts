@@ -21,6 +21,8 @@ export class PeerAbsent extends Error {}
 export interface ProgramOptions {
   readonly folders?: readonly string[];
   readonly debianPackage?: string;
+  /** A command that runs the program, and leaves it the process id. */
+  readonly wrapper?: readonly string[];
   readonly spawn?: Pick<SpawnOptions, "uid" | "gid" | "cwd" | "env">;
 }
 
@@ -107,9 +109,9 @@ export async function startProgram(
   argsFor: (port: number) => readonly string[],
   options: ProgramOptions = {},
 ): Promise<Program> {
-  const path = findProgram(name, options);
+  const [path, ...args] = [...(options.wrapper ?? []), findProgram(name, options)];
   const port = await freePort();
-  const program = await launch(path, argsFor(port), options.spawn);
+  const program = await launch(path, [...args, ...argsFor(port)], options.spawn);
   const endMs = performance.now() + START_MS_MAX;
   while (!(await accepts(port))) {
     if (program.hasEnded || performance.now() > endMs) {

@@ -26,11 +26,13 @@ const DURABLE = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
 export function startRedisServer(
   folder: string,
   settings: readonly string[] = DURABLE,
+  wrapper: readonly string[] = [],
 ): Promise<Program> {
-  return startProgram("redis-server", (port) => [
-    ...["--bind", "127.0.0.1", "--port", String(port), "--dir", folder],
-    ...settings,
-  ]);
+  return startProgram(
+    "redis-server",
+    (port) => [...["--bind", "127.0.0.1", "--port", String(port), "--dir", folder], ...settings],
+    { wrapper },
+  );
 }
 
 /** Redis Streams. */

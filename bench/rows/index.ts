@@ -51,6 +51,9 @@ export type RowName =
   | "jobs-cpu"
   | "queue-cpu"
   | "queue-bulk"
+  | "lone-arrivals"
+  | "lone-fsyncs"
+  | "lone-calls"
   | "delays"
   | "delays-pending"
   | "test-server"
@@ -66,6 +69,7 @@ export type RowName =
   | "kafka-join"
   | "kafka-transactions"
   | "kafka-commits"
+  | "kafka-small-cpu"
   | "compaction"
   | "schemas"
   | "open-log"
@@ -256,6 +260,24 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     load: () => import("./consumers/queue-bulk.ts"),
     minutesMax: 6,
   },
+  "lone-arrivals": {
+    subject: "Job queues",
+    title: "5 and 50 jobs a second: latency and server CPU time, against release 0.8.0 and BullMQ",
+    load: () => import("./lone-jobs/lone-arrivals.ts"),
+    minutesMax: 8,
+  },
+  "lone-fsyncs": {
+    subject: "Job queues",
+    title: "fsyncs per job at 4 jobs a second, against release 0.8.0 and BullMQ; needs strace",
+    load: () => import("./lone-jobs/lone-fsyncs.ts"),
+    minutesMax: 6,
+  },
+  "lone-calls": {
+    subject: "Job queues",
+    title: "one job at a time: rates and CPU time, against release 0.8.0 and BullMQ",
+    load: () => import("./lone-jobs/lone-calls.ts"),
+    minutesMax: 10,
+  },
   delays: {
     subject: "Job queues",
     title: "scheduling and releasing delayed records, against BullMQ and pg-boss",
@@ -346,6 +368,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     subject: "Kafka clients",
     title: "offset commits on one connection, against Apache Kafka",
     load: () => import("./kafka/kafka-commits.ts"),
+    minutesMax: 5,
+  },
+  "kafka-small-cpu": {
+    subject: "Kafka clients",
+    title: "the server's CPU time per unbatched record, against release 0.8.0",
+    load: () => import("./kafka/kafka-small-cpu.ts"),
     minutesMax: 5,
   },
   compaction: {

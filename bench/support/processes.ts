@@ -20,11 +20,16 @@ function threadSeconds(pid: number, thread: number): number {
 
 /** The CPU time of a JVM's compiler threads; 0 for other programs. */
 export function jitSeconds(pid: number): number {
+  return liveThreadsSeconds(pid, /^C[12] Compiler/);
+}
+
+/** The CPU time of the threads whose name matches. Unlike `cpuSeconds`, it counts nanoseconds, but omits threads that have exited. */
+export function liveThreadsSeconds(pid: number, names: RegExp = /^/): number {
   let seconds = 0;
   for (const thread of readdirSync(`/proc/${pid}/task`).map(Number)) {
     try {
       const name = readFileSync(`/proc/${pid}/task/${thread}/comm`, "latin1");
-      if (/^C[12] Compiler/.test(name)) seconds += threadSeconds(pid, thread);
+      if (names.test(name)) seconds += threadSeconds(pid, thread);
     } catch {
       // The thread has just exited.
     }

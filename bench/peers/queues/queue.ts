@@ -1,5 +1,6 @@
 /** A record for a handler. As JSON, it has about 100 bytes. */
 export interface Job {
+  /** Empty for a job that needs no order. */
   readonly key: string;
   /** Increases in the order of publication. */
   readonly number: number;
@@ -39,6 +40,8 @@ export interface Queue {
   publish(job: Job): Promise<unknown>;
   /** Gives each job its `idOf`. */
   publishWithIds?(jobs: readonly Job[]): Promise<unknown>;
+  /** Gives the job its `idOf`, and resolves once a worker has finished it. */
+  publishAndWait?(job: Job): Promise<unknown>;
   publishDelayed?(job: DelayedJob): Promise<unknown>;
   /** Only if the client has a faster way than many calls at once. */
   fillDelayed?(jobs: readonly DelayedJob[]): Promise<unknown>;
@@ -55,5 +58,7 @@ export interface QueuePlace {
   /** The folder in which the client's packages are installed. */
   readonly folder: string;
 }
+
+export const WAIT_MS_MAX = 20_000;
 
 export const HOST = "127.0.0.1";

@@ -7,6 +7,7 @@ import {
   type Queue,
   type QueuePlace,
   type StopWorker,
+  WAIT_MS_MAX,
 } from "./queue.ts";
 
 /** The used parts of the packages `bullmq`, `groupmq` and `ioredis`. */
@@ -17,12 +18,17 @@ interface Worker {
 
 type Handler = (job: { readonly data: Job }) => Promise<void>;
 
+interface AddedJob {
+  waitUntilFinished(events: unknown, timeoutMs: number): Promise<unknown>;
+}
+
 interface BullMq {
+  QueueEvents: new (name: string, options: object) => { waitUntilReady(): Promise<unknown> };
   Queue: new (
     name: string,
     options: object,
   ) => {
-    add(name: string, job: Job, options?: object): Promise<unknown>;
+    add(name: string, job: Job, options?: object): Promise<AddedJob>;
     addBulk(jobs: readonly object[]): Promise<readonly { readonly id: string }[]>;
     drain(): Promise<unknown>;
     getWaitingCount(): Promise<number>;
@@ -60,12 +66,16 @@ const COPY_JOB = `
     redis.call("ZADD", prefix .. "delayed", score + 4096 * ARGV[at], id)
   end`;
 
+/** `waitUntilFinished` fails for a job that BullMQ has already removed. */
+const AWAITED_JOBS_KEPT = 100;
+
 export async function openBullMq({ port, folder }: QueuePlace, name: string): Promise<Queue> {
-  const { Queue, Worker } = (await importInstalled(folder, "bullmq")) as BullMq;
+  const { Queue, QueueEvents, Worker } = (await importInstalled(folder, "bullmq")) as BullMq;
   const { default: Redis } = (await importInstalled(folder, "ioredis")) as IoRedis;
   const redis = new Redis(port, HOST, { lazyConnect: true });
   const connection = { host: HOST, port };
   const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: true } });
+  let events: InstanceType<BullMq["QueueEvents"]> | undefined;
   return {
     fill: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
     publish: (job) => queue.add("job", job),
@@ -75,6 +85,17 @@ export async function openBullMq({ port, folder }: QueuePlace, name: string): Pr
       return queue.addBulk(
         jobs.map((data) => ({ name: "job", data, opts: { jobId: idOf(data) } })),
       );
+    },
+    async publishAndWait(job) {
+      if (events === undefined) {
+        events = new QueueEvents(name, { connection });
+        await events.waitUntilReady();
+      }
+      const added = await queue.add("job", job, {
+        jobId: idOf(job),
+        removeOnComplete: AWAITED_JOBS_KEPT,
+      });
+      await added.waitUntilFinished(events, WAIT_MS_MAX);
     },
     publishDelayed: (job) => queue.add("job", job, delayUntil(job.atMs)),
     async fillDelayed(jobs) {

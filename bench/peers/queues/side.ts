@@ -2,11 +2,12 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { arch, execPath, platform, versions } from "node:process";
 import { Child } from "../../processes/child.ts";
-import { familyCpuSeconds, residentMB } from "../../support/processes.ts";
+import { familyCpuSeconds, liveThreadsSeconds, residentMB } from "../../support/processes.ts";
 import { Usage } from "../../support/usage.ts";
 import { installPackages, type Program } from "../programs.ts";
 import type { DelayLoads } from "./delay-loads.ts";
 import type { Backlog, Drain, Drained, Enqueue, Stream } from "./loads.ts";
+import type { LoneLoads } from "./lone-loads.ts";
 import { type SystemName, SYSTEMS } from "./systems.ts";
 
 const NODE_PACKAGE = `node-${platform}-${arch}`;
@@ -24,12 +25,16 @@ export class Side implements AsyncDisposable {
     this.otherNode = otherNode;
   }
 
-  /** Throws `PeerAbsent`. */
-  static async start(name: SystemName, directory: string): Promise<Side> {
+  /** `wrapper` is a command that runs the server. Throws `PeerAbsent`. */
+  static async start(
+    name: SystemName,
+    directory: string,
+    wrapper?: readonly string[],
+  ): Promise<Side> {
     const { startServer, packages, nodeMin } = SYSTEMS[name];
     const folder = join(directory, name);
     mkdirSync(folder);
-    const server = await startServer(folder);
+    const server = await startServer(folder, wrapper);
     try {
       const otherNode = nodeMin !== undefined && isOlderThan(nodeMin) ? nodeMin[0] : undefined;
       const all =
@@ -88,6 +93,22 @@ export class Side implements AsyncDisposable {
     return this.#client.call("delayed", [load, argument]) as ReturnType<DelayLoads[Load]>;
   }
 
+  /** Runs a load of single jobs on a queue, and measures its CPU time. */
+  async lone<Load extends keyof LoneLoads>(
+    queue: string,
+    load: Load,
+    argument: Parameters<LoneLoads[Load]>[0],
+  ): Promise<Costed<Awaited<ReturnType<LoneLoads[Load]>>>> {
+    const server = liveThreadsSeconds(this.#server.pid);
+    const client = liveThreadsSeconds(this.#client.pid);
+    const result = await this.#client.call("lone", [queue, load, argument]);
+    return {
+      result: result as Awaited<ReturnType<LoneLoads[Load]>>,
+      serverSeconds: liveThreadsSeconds(this.#server.pid) - server,
+      clientSeconds: liveThreadsSeconds(this.#client.pid) - client,
+    };
+  }
+
   get serverMB(): number {
     return residentMB(this.#server.pid);
   }
@@ -104,6 +125,12 @@ export class Side implements AsyncDisposable {
     await this.#client[Symbol.asyncDispose]();
     await this.#server[Symbol.asyncDispose]();
   }
+}
+
+export interface Costed<Result> {
+  readonly result: Result;
+  readonly serverSeconds: number;
+  readonly clientSeconds: number;
 }
 
 export interface BacklogRounds {

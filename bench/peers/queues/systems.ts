@@ -1,14 +1,25 @@
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import type * as NodeClient from "../../../src/clients/node/index.ts";
 import type { Program } from "../programs.ts";
 import { startPostgres } from "../postgres.ts";
 import { startRedisServer } from "../redis.ts";
+import { JOBS_RELEASE, unpackRelease } from "../../support/release.ts";
 import { AgentServer } from "../../support/servers.ts";
 import type { Queue, QueuePlace } from "./queue.ts";
 
 export type SystemName =
-  "proglog" | "proglog-queue" | "pg-boss" | "groupmq" | "BullMQ" | "BullMQ-defaults";
+  | "proglog"
+  | "proglog-queue"
+  | "proglog-release"
+  | "pg-boss"
+  | "groupmq"
+  | "BullMQ"
+  | "BullMQ-defaults";
 
 interface System {
-  readonly startServer: (folder: string) => Promise<Program>;
+  /** `wrapper` is a command that runs the server. PostgreSQL ignores it. */
+  readonly startServer: (folder: string, wrapper?: readonly string[]) => Promise<Program>;
   /** What npm installs for its client. */
   readonly packages: readonly string[];
   /** The oldest Node on which its client runs, if that is newer than ours. */
@@ -17,8 +28,10 @@ interface System {
   readonly open: (place: QueuePlace, name: string) => Promise<Queue>;
 }
 
+const RELEASE_FOLDER = "release";
+
 const BULLMQ: System = {
-  startServer: startRedisServer,
+  startServer: startDurableRedis,
   packages: ["bullmq@6", "ioredis@5"],
   open: async (place, name) => (await import("./redis-queues.ts")).openBullMq(place, name),
 };
@@ -34,6 +47,16 @@ export const SYSTEMS: Readonly<Record<SystemName, System>> = {
     packages: [],
     open: async (place, name) => (await import("./proglog.ts")).openProglogQueue(place, name),
   },
+  "proglog-release": {
+    startServer: (folder, wrapper) =>
+      startProglog(folder, wrapper, unpackRelease(join(folder, RELEASE_FOLDER), JOBS_RELEASE)),
+    packages: [],
+    async open(place, name) {
+      const client = join(place.folder, RELEASE_FOLDER, "dist", "client", "index.js");
+      const { connect } = (await import(pathToFileURL(client).href)) as typeof NodeClient;
+      return (await import("./proglog.ts")).openProglog(place, name, connect);
+    },
+  },
   "pg-boss": {
     startServer: startPostgres,
     packages: ["pg-boss@12"],
@@ -41,16 +64,27 @@ export const SYSTEMS: Readonly<Record<SystemName, System>> = {
     open: async (place, name) => (await import("./pg-boss.ts")).openPgBoss(place, name),
   },
   groupmq: {
-    startServer: startRedisServer,
+    startServer: startDurableRedis,
     packages: ["groupmq@1", "ioredis@5"],
     open: async (place, name) => (await import("./redis-queues.ts")).openGroupMq(place, name),
   },
   BullMQ: BULLMQ,
-  "BullMQ-defaults": { ...BULLMQ, startServer: (folder) => startRedisServer(folder, []) },
+  "BullMQ-defaults": {
+    ...BULLMQ,
+    startServer: (folder, wrapper) => startRedisServer(folder, [], wrapper),
+  },
 };
 
-async function startProglog(folder: string): Promise<Program> {
-  const server = await AgentServer.start(folder);
+function startDurableRedis(folder: string, wrapper?: readonly string[]): Promise<Program> {
+  return startRedisServer(folder, undefined, wrapper);
+}
+
+async function startProglog(
+  folder: string,
+  wrapper?: readonly string[],
+  agentUrl?: string,
+): Promise<Program> {
+  const server = await AgentServer.start(folder, {}, wrapper, agentUrl);
   return {
     pid: server.pid,
     port: Number(server.address.split(":").at(-1)),
