@@ -114,7 +114,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "repeated-end-unconfirmed",
-    file: DECIDER,
+    file: "src/cluster/replica/appends/responder.ts",
     find: "if (round.confirmsRejections) this.#rejections.add(proposal);\n    else this.#respondOrWait(proposal, round);",
     replace: "this.#respondOrWait(proposal, round);",
     why: "a deposed leader takes a new commit for the repetition of the last one",

@@ -7,6 +7,7 @@
  * the proposals that arrive during one fsync share the next. A round is synchronous: no message,
  * commit or timer comes between two of its decisions. `../turns` chooses its proposals. `Appends`
  * feeds the queue, and tells `PendingResponses` and `PendingRejections` about commits and failures.
+ * `RecordBatches` builds the batches of accepted records, and `Responder` prepares each proposal's result.
  *
  * ## The state that decisions are based on
  *
@@ -116,39 +117,29 @@
  */
 import {
   assert,
-  BatchBuilder,
-  isGapBatch,
   LARGE_RECORDS_LEVEL,
   placementCountOf,
   ProglogError,
-  reported,
-  stampBatch,
   TRANSACTIONS_LEVEL,
-  withDefaultTime,
 } from "#base";
-import type { AppendedBatch, Observer } from "#base";
-import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
-import type { Log, Partition, TopicChange, TopicPart } from "#storage/log";
+import { encodeLogStart, encodeTopicChange, ENTRY_TYPE } from "#storage/log";
+import type { Log, TopicChange } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import { UnconfirmedRise } from "../levels/confirmations.ts";
 import * as limits from "../limits.ts";
 import { encodeProducerCreated } from "../producers/codec.ts";
-import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
-import { isDefault, PARTITION_OF_DEFAULT } from "../target-partition.ts";
+import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import type { TargetPartition } from "../target-partition.ts";
 import { rejection } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
-import type { PendingResponses } from "./pending-responses.ts";
-import { backlogRejection, decide, isExempt, offsetMismatch, takeRoom } from "./append-rules.ts";
+import { backlogRejection, decide, isExempt } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
 import { ProducerRules } from "./producer-rules.ts";
-import { isRecordOrBatch, isSameTarget, recordCountOf, recordOf } from "./proposals.ts";
+import { isRecordOrBatch } from "./proposals.ts";
 import type {
-  BatchesContent,
   ProducerContent,
   LevelContent,
   Proposal,
@@ -156,32 +147,25 @@ import type {
   TransactionContent,
 } from "./proposals.ts";
 import type { ProposalQueue } from "./proposal-queue.ts";
-import type { PendingRejections } from "./pending-rejections.ts";
 import type { PendingRises } from "./pending-rises.ts";
+import { RecordBatches } from "./record-batches.ts";
+import { Responder, type ResponderDeps } from "./responder.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, partitionCountRejection, reasonOf, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
-import type { Receipts } from "../receipts.ts";
-import { placeOf, responseOf, timeOf, timed } from "./append-response.ts";
 
-export interface DeciderDeps {
+export interface DeciderDeps extends ResponderDeps {
   readonly log: Pick<Log, "control" | "topics">;
   readonly consensus: Pick<Consensus, "append" | "lastIndex" | "nextPosition">;
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
-  readonly rises: PendingRises;
-  readonly receipts: Receipts;
   readonly creators: TopicCreators;
   readonly newTopics: () => NewTopics;
-  readonly queue: ProposalQueue;
-  readonly responses: PendingResponses;
-  readonly rejections: PendingRejections;
   readonly comparisons: Comparisons;
   readonly transactions: TransactionRules;
-  readonly observer: Observer;
 }
 
 export class Decider {
@@ -189,19 +173,16 @@ export class Decider {
   lastRise: LevelContent | undefined;
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
-  readonly #receipts: Receipts;
   readonly #queue: ProposalQueue;
-  readonly #responses: PendingResponses;
-  readonly #rejections: PendingRejections;
   readonly #comparisons: Comparisons;
   readonly #rises: PendingRises;
   readonly #log: DeciderDeps["log"];
   readonly #transactions: TransactionRules;
-  readonly #observer: Observer;
   readonly #topics: TopicRules;
   readonly #stamps: ProducerRules;
+  readonly #responder: Responder;
+  readonly #records: RecordBatches;
 
-  readonly #builder = new BatchBuilder();
   readonly #entries = new RoundEntries();
   /** One of `#entries` changes a topic, so the log's topic table is out of date. */
   #hasTopicChange = false;
@@ -218,17 +199,23 @@ export class Decider {
     this.#log = log;
     this.#consensus = deps.consensus;
     this.#producers = producers;
-    this.#receipts = deps.receipts;
     this.#queue = deps.queue;
-    this.#responses = deps.responses;
-    this.#rejections = deps.rejections;
     this.#comparisons = deps.comparisons;
     this.#transactions = transactions;
-    this.#observer = deps.observer;
     this.#rises = deps.rises;
     const levelRejection = (level: number): ProglogError | undefined => this.#levelRejection(level);
     this.#topics = new TopicRules({ log, levelRejection, creators, newTopics });
     this.#stamps = new ProducerRules({ log, producers, transactions });
+    this.#responder = new Responder(this.#entries, deps);
+    this.#records = new RecordBatches({
+      entries: this.#entries,
+      queue: deps.queue,
+      receipts: deps.receipts,
+      responder: this.#responder,
+      topics: this.#topics,
+      stamps: this.#stamps,
+      levels: { rejection: levelRejection, raise: (...rise) => this.#raiseLevel(...rise) },
+    });
   }
 
   /**
@@ -283,12 +270,12 @@ export class Decider {
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
-        this.#reject(head, round, partition, this.#entries.lastIndex);
+        this.#responder.reject(head, round, partition, this.#entries.lastIndex);
       } else if (head.content.kind === "transaction") {
         if (!this.#decideTransaction(head, head.content, round)) return;
         count += 1;
       } else if (head.isPackable && !(round.admission ?? backlogRejection(head, round))) {
-        count += this.#appendPacked(round, partition);
+        count += this.#records.appendPacked(round, partition);
       } else {
         count += head.content.kind === "topic" ? limits.proposalsPerTopic : 1;
         // Pass this round's earlier entries to the log, so that the proposal is checked against up-to-date topic and
@@ -381,10 +368,10 @@ export class Decider {
         this.#append(proposal, round, partition);
         break;
       case "repeat":
-        this.#respondToDuplicate(proposal, round, decision.batch, partition);
+        this.#responder.respondToDuplicate(proposal, round, decision.batch, partition);
         break;
       case "refuse":
-        this.#reject(proposal, round, decision.error, decision.waitIndex);
+        this.#responder.reject(proposal, round, decision.error, decision.waitIndex);
         break;
     }
   }
@@ -396,10 +383,10 @@ export class Decider {
     switch (content.kind) {
       case "record":
       case "batch":
-        this.#appendBatch(proposal, round, partition);
+        this.#records.appendBatch(proposal, round, partition);
         break;
       case "batches":
-        this.#appendBatches(proposal, content, round);
+        this.#records.appendBatches(proposal, content, round);
         break;
       case "topic":
       case "removal":
@@ -410,135 +397,14 @@ export class Decider {
         break;
       case "producer":
         this.#freeCapacityFor(content.name);
-        this.#awaitNextEntry(proposal, round);
+        this.#responder.awaitNextEntry(proposal, round);
         this.#appendProducer(content, proposal.subject, round.appendedAt);
         break;
       case "logStart":
-        this.#awaitNextEntry(proposal, round);
+        this.#responder.awaitNextEntry(proposal, round);
         this.#entries.add(ENTRY_TYPE.logStart, encodeLogStart(content.plan()));
         break;
     }
-  }
-
-  // --- records -------------------------------------------------------------------------------------
-
-  /** Appends a client's batch, or a record that needs a batch of its own for its stamp or expected offset. */
-  #appendBatch(proposal: Proposal, round: DecisionRound, partition: TargetPartition): void {
-    this.#stamps.accept(proposal, round, partition);
-    const producerId = proposal.stamp?.id;
-    const recordCount = recordCountOf(proposal);
-    const baseOffset = this.#entries.nextOffset(partition);
-    const batch = timed(this.#batchAt(baseOffset, proposal, round), partition, round);
-    const index = this.#entries.prepareBatch(partition, batch.length, producerId);
-    this.#awaitBatch(proposal, round, partition, index, baseOffset, recordCount);
-    this.#entries.addBatch(partition, batch, recordCount, producerId);
-  }
-
-  /** Returns the batch to store at `baseOffset`. If the proposal is a single record, wraps it in a new batch. */
-  #batchAt(baseOffset: number, { content, stamp }: Proposal, round: DecisionRound): Uint8Array {
-    if (content.kind === "batch") {
-      const { batch: given, assignsTimes } = content;
-      const batch = assignsTimes ? withDefaultTime(given, round.appendedAt) : given;
-      stampBatch(batch, baseOffset, round.term);
-      return batch;
-    }
-    assert(content.kind === "record", "partitions contain records");
-    const added = this.#builder.addChecked(content.record, round.appendedAt);
-    assert(added, "any valid record fits into an empty batch");
-    return this.#builder.finish({ stamp, baseOffset, leaderEpoch: round.term });
-  }
-
-  /**
-   * Packs the next proposals of the queue into one batch, as long as they are single records for
-   * this partition. Returns the number of records.
-   */
-  #appendPacked(round: DecisionRound, partition: TargetPartition): number {
-    const { to, isChecked } = this.#queue.peek() as Proposal;
-    // The batch's size is not known yet. Pass 0, so that it can join the open entry unless that is already full.
-    const index = this.#entries.prepareBatch(partition, 0, undefined);
-    const baseOffset = this.#entries.nextOffset(partition);
-    const bytesMax = isDefault(partition) ? Infinity : limits.topicEntryBytes;
-    let bytes = 0;
-    let count = 0;
-    while (count < limits.roundProposalsMax) {
-      const head = this.#queue.peek();
-      if (!head?.isPackable || !isSameTarget(head.to, to)) break;
-      if (count > 0 && bytes + head.bytes > bytesMax) break;
-      if (this.#queue.isHeldUp(head) || backlogRejection(head, round) !== undefined) break;
-      // `missedValidation` ran only for the first proposal. Its result holds for this one only if both have the same
-      // `isChecked`. Otherwise, a record could be appended without schema validation.
-      if (head.isChecked !== isChecked) break;
-      if (!this.#pack(head, round, index, baseOffset + count, partition)) break;
-      this.#queue.shift();
-      this.#awaitBatch(head, round, partition, index, baseOffset + count, head.count);
-      bytes += head.bytes;
-      count += head.count;
-    }
-    const batch = this.#builder.finish({ baseOffset, leaderEpoch: round.term });
-    this.#entries.addBatch(partition, timed(batch, partition, round), count, undefined);
-    return count;
-  }
-
-  /** Adds a proposal's records to the batch in `#builder`. Returns false and adds none if they do not all fit. */
-  #pack(
-    { content, bytes }: Proposal,
-    { term, appendedAt }: DecisionRound,
-    index: number,
-    baseOffset: number,
-    partition: TargetPartition,
-  ): boolean {
-    const builder = this.#builder;
-    if (content.kind === "record") return builder.addChecked(content.record, appendedAt);
-    assert(content.kind === "records", "only single records are packed");
-    if (builder.count > 0 && builder.size + bytes > baseLimits.batchBytesMax) return false;
-    const receipt = this.#receipts.of(term, index);
-    content.answers = content.records.map((record, at) => {
-      const added = builder.addChecked(record, appendedAt);
-      assert(added, "the records of a proposal fit into one batch");
-      const position = { baseOffset: baseOffset + at, recordCount: 1, term };
-      return responseOf(position, timeOf(record, appendedAt, partition), false, partition, receipt);
-    });
-    return true;
-  }
-
-  /**
-   * Appends all batches in one entry, or rejects all of them. Call `#handOver` first, because the offsets are read from
-   * the log's topic table.
-   */
-  #appendBatches(proposal: Proposal, content: BatchesContent, round: DecisionRound): void {
-    const offsets = new Map<Partition, number>();
-    const appended: AppendedBatch[] = [];
-    const parts: TopicPart[] = [];
-    const hasGaps = content.batches.some(({ batch }) => isGapBatch(batch));
-    // A gap batch skips offsets and has no records. Older versions would mistake it for a batch whose records were
-    // removed, so it is accepted only if all servers support `TRANSACTIONS_LEVEL`.
-    const tooEarly = hasGaps ? this.#levelRejection(TRANSACTIONS_LEVEL) : undefined;
-    for (const { to, batch: given, expectedOffset, complete } of content.batches) {
-      const partition =
-        tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
-      if (partition instanceof ProglogError) {
-        this.#reject(proposal, round, partition, this.#entries.lastIndex);
-        return;
-      }
-      const baseOffset = offsets.get(partition) ?? partition.nextOffset;
-      if (expectedOffset !== undefined && expectedOffset !== baseOffset) {
-        const error = offsetMismatch(expectedOffset, baseOffset, to);
-        this.#reject(proposal, round, error, this.#entries.lastIndex);
-        return;
-      }
-      const receipt = this.#receipts.of(round.term, this.#entries.lastIndex + 1);
-      const batch = complete?.(placeOf(baseOffset, receipt, partition, round)) ?? given;
-      stampBatch(batch, baseOffset, round.term);
-      offsets.set(partition, offsetsOf(batch).to);
-      const { topicId, partition: number } = partition;
-      appended.push({ baseOffset, topicEpoch: topicId });
-      parts.push({ topicId, partition: number, batch: timed(batch, partition, round) });
-    }
-    content.appended = appended;
-    if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL, "an append that skips offsets");
-    // The partition and offset passed here are placeholders. The caller gets the real offsets from `content.appended`.
-    this.#awaitBatch(proposal, round, PARTITION_OF_DEFAULT, this.#entries.lastIndex + 1, 0, 0);
-    this.#entries.addAtomic(parts, offsets);
   }
 
   // --- producers -----------------------------------------------------------------------------------
@@ -587,13 +453,13 @@ export class Decider {
     const step = this.#stepFor(proposal, content, round);
     if (step instanceof ProglogError) {
       this.#queue.shift();
-      this.#reject(proposal, round, step, this.#entries.lastIndex);
+      this.#responder.reject(proposal, round, step, this.#entries.lastIndex);
       return true;
     }
     if (step.kind === "answer") {
       this.#queue.shift();
       content.producer = step.producer;
-      this.#respondWhenConfirmed(proposal, round);
+      this.#responder.respondWhenConfirmed(proposal, round);
       return true;
     }
     this.#raiseLevel(TRANSACTIONS_LEVEL, "a transaction");
@@ -602,7 +468,7 @@ export class Decider {
     if (step.kind === "append") {
       this.#queue.shift();
       content.producer = step.producer;
-      this.#awaitNextEntry(proposal, round);
+      this.#responder.awaitNextEntry(proposal, round);
     }
     const ends = step.kind === "append" ? step.ends : "abort";
     if (ends !== undefined) content.ended.push(ends);
@@ -676,7 +542,7 @@ export class Decider {
       if (content.kind === "topic") {
         const change = this.#topics.plan(content.request);
         if (change === undefined) {
-          this.#respondWhenConfirmed(proposal, round);
+          this.#responder.respondWhenConfirmed(proposal, round);
           return;
         }
         this.#appendTopic(change);
@@ -688,11 +554,10 @@ export class Decider {
         this.#raiseLevel(level, reason);
         this.#entries.add(type, payload);
       }
-      this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
-      this.#respondOrWait(proposal, round);
+      this.#responder.awaitLastEntry(proposal, round);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#reject(proposal, round, error, this.#entries.lastIndex);
+      this.#responder.reject(proposal, round, error, this.#entries.lastIndex);
     }
   }
 
@@ -717,90 +582,5 @@ export class Decider {
     this.#raisedLevel = level;
     this.lastRise = { kind: "level", level, reason };
     this.#entries.addLevel(level);
-  }
-
-  // --- results -------------------------------------------------------------------------------------
-
-  /**
-   * Delays a proposal's response until the entry at `index` is committed. Call this before `#handOver`. The log can
-   * fail during `#handOver`, and the proposal must already be in `PendingResponses` to receive that error.
-   */
-  #awaitBatch(
-    proposal: Proposal,
-    { term, appendedAt, room }: DecisionRound,
-    partition: TargetPartition,
-    index: number,
-    baseOffset: number,
-    recordCount: number,
-  ): void {
-    const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
-    const position = { baseOffset, recordCount, term };
-    const receipt = this.#receipts.of(term, index);
-    proposal.response = responseOf(position, timestampMs, false, partition, receipt);
-    proposal.waitIndex = index;
-    takeRoom(proposal, room);
-    this.#responses.add(proposal);
-  }
-
-  /**
-   * Delays the response to a proposal until the next entry is committed. Use this for a proposal that appends no
-   * records, immediately before adding the proposal's entry.
-   */
-  #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
-    this.#setEmptyResponse(proposal, round, this.#entries.lastIndex + 1);
-    this.#responses.add(proposal);
-  }
-
-  #setEmptyResponse(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
-    const baseOffset = this.#entries.nextOffset(PARTITION_OF_DEFAULT);
-    const position = { baseOffset, recordCount: 0, term: round.term };
-    proposal.response = responseOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
-    proposal.waitIndex = waitIndex;
-  }
-
-  /**
-   * Responds to a request that needs no entry, because the log is already in the requested state. Like a rejection, the
-   * response waits for a quorum. A deposed leader could otherwise acknowledge a setting that its successor has changed,
-   * or mistake the commit of an unknown transaction for a retry of the previous commit.
-   */
-  #respondWhenConfirmed(proposal: Proposal, round: DecisionRound): void {
-    this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
-    if (round.confirmsRejections) this.#rejections.add(proposal);
-    else this.#respondOrWait(proposal, round);
-  }
-
-  #respondToDuplicate(
-    proposal: Proposal,
-    round: DecisionRound,
-    original: ProducerBatch,
-    partition: TargetPartition,
-  ): void {
-    const timestampMs = timeOf(recordOf(proposal), original.appendedAt, partition);
-    const receipt = this.#receipts.of(original.term, original.index);
-    proposal.response = responseOf(original, timestampMs, true, partition, receipt);
-    proposal.waitIndex = original.index;
-    this.#respondOrWait(proposal, round);
-  }
-
-  /**
-   * Rejects a proposal once the entry at `waitIndex` is committed. Pass 0 if the rejection does not depend on the log's
-   * content, to send it immediately. A proposal that only lacks the confirmation of a rise waits for it instead.
-   */
-  #reject(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
-    if (error instanceof UnconfirmedRise) {
-      this.#rises.add(proposal);
-      return;
-    }
-    const { content, subject } = proposal;
-    const isCreation = content.kind === "topic" && content.request.kind === "create";
-    reported(this.#observer, error, isCreation ? content.request.creator : subject);
-    proposal.markRejected(error, waitIndex);
-    if (waitIndex > 0 && round.confirmsRejections) this.#rejections.add(proposal);
-    else this.#respondOrWait(proposal, round);
-  }
-
-  #respondOrWait(proposal: Proposal, round: DecisionRound): void {
-    if (proposal.waitIndex <= round.committedIndex) this.#queue.settle(proposal);
-    else this.#responses.add(proposal);
   }
 }
