@@ -35,6 +35,8 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
     "cancelJobs.waiting",
     "cancelJobs.leaderLost",
     "fullDisks",
+    "combined.plain",
+    "combined.inRounds",
   ],
   queues: [
     ...STORAGE_EVENTS,
@@ -52,6 +54,7 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
     "finishedAfterRestores",
     "stalls.backlog",
     "stalls.disk",
+    "combined.plain",
   ],
 };
 

@@ -79,4 +79,12 @@ export const JOB_BUGS: readonly Mistake[] = [
     replace: "each.reject(error);",
     why: "a repeated `cancelJob` returns false for a job that it has cancelled",
   },
+  {
+    name: "combined-lease-before-commit",
+    file: "src/groups/consumers/driver/leadership.ts",
+    find: "await log.extend(append, record, this.#withoutErased(errors).map(recordOfError));",
+    replace:
+      "log.extend(append, record, []).catch((caught) => this.#options.session.fail(failureOf(caught)));",
+    why: "a worker runs a job whose entry is lost",
+  },
 ];

@@ -79,4 +79,11 @@ export const QUEUE_BUGS: readonly Mistake[] = [
     replace: "undefined",
     why: "outputs grow a backlog beyond its limit",
   },
+  {
+    name: "combined-lease-in-transaction",
+    file: "src/groups/consumers/driver/arrivals.ts",
+    find: "(attributes & BATCH_ATTRIBUTES.transactional) !== 0",
+    replace: "false",
+    why: "a waiting worker runs a job whose transaction is still open",
+  },
 ];

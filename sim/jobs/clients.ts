@@ -370,9 +370,15 @@ export class Clients {
     return true;
   }
 
-  async poll(group: Group, maxLeases: number): Promise<void> {
+  async poll(group: Group, maxLeases: number, waitMs = 0): Promise<void> {
     const requestId = String(this.#stage.below(2 ** 30));
-    const request = { ...workRequest(group, this.topic), requestId, maxLeases, runRecords: 1 };
+    const request = {
+      ...workRequest(group, this.topic),
+      requestId,
+      maxLeases,
+      runRecords: 1,
+      waitMs,
+    };
     const { models, model: before } = this;
     const hasPriorities = this.topic === PRIORITIZED;
     let isIntact = true as boolean;

@@ -28,6 +28,7 @@ const RARE_STATES = [
   ...["waiting", "delayed", "active", "retrying", "dead"].map((name) => `counted.${name}`),
   ...["waiting", "active", "retrying", "dead", "finished"].map((name) => `listed.${name}`),
   ...["delayed", "waiting", "redriven", "dead", "finished"].map((name) => `record.${name}`),
+  ...["plain", "inRounds", "lostLeaders", "failedWrites"].map((name) => `combined.${name}`),
   "deadByIdWithoutRecord",
   "deadByIdAfterRestore",
   "idsTakeTurns",

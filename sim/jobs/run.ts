@@ -13,6 +13,8 @@
  * - J8: within a priority, due and waiting jobs take turns, unless the leader is reading records.
  * - J9: `cancelJobs` succeeds on a full disk.
  *
+ * In the last quarter of the storm, workers wait for jobs, so that jobs and leases share entries.
+ *
  * Under all rules, a change has no effect if it fails with an error after which clients repeat it.
  */
 import { type Entry, PRIORITIES_ENABLED } from "../../src/base/index.ts";
@@ -37,6 +39,7 @@ const STEP_MS_MIN = 300;
 /** With tiny segments, storage would take most of the CPU time. */
 const SIZES = { segmentBytesMax: 32_768, freeBytesMin: 0 };
 const RESTORE_CHANCE = 0.012;
+const COMBINED_FAULT_CHANCE = 0.25;
 /** With tiering, only the last two segments stay on the disk. */
 const LOCAL_BYTES = 4_096;
 /** The free part of the reserve on the full disk. New jobs are rejected, while workers continue. */
@@ -78,12 +81,16 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
     const nemesis = new Nemesis(cluster);
     startStorageFaults(cluster);
     startUpkeep(stage);
-    const storms = workloads.map((workload) => storm(stage, workload));
+    let hasWaitingWorkers = false;
+    const storms = workloads.map((workload) => storm(stage, workload, () => hasWaitingWorkers));
     await play.run(stormMs / 4);
     upgrade?.();
     // The other seeds stay at the feature level of the previous release.
     if (options.seed % 5 !== 0) storms.push(finalize(stage));
     await play.run((3 * stormMs) / 4);
+    hasWaitingWorkers = true;
+    stage.combined.faultChance = COMBINED_FAULT_CHANCE;
+    await play.run(stormMs / 3);
     stage.isStormy = false;
     cluster.endFaults();
     nemesis.stop();
@@ -119,13 +126,17 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
   };
 }
 
-async function storm(stage: Stage, workload: Workload): Promise<void> {
+async function storm(
+  stage: Stage,
+  workload: Workload,
+  hasWaitingWorkers: () => boolean,
+): Promise<void> {
   const { endpoint, topic } = workload.clients;
   const restores: Promise<void>[] = [];
   await createQueue(endpoint, topic);
   while (stage.isStormy) {
     const pause = stage.sleep(STEP_MS_MIN);
-    await workload.advance();
+    await (hasWaitingWorkers() ? workload.feedWaitingWorker() : workload.advance());
     if (stage.chance(RESTORE_CHANCE)) restores.push(workload.restoreLater());
     await pause;
   }

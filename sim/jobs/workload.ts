@@ -15,6 +15,7 @@ import {
   isUnfinished,
   jobOf,
   lettersOf,
+  readyIn,
   statesOf,
 } from "./model.ts";
 import type { Group, Job, Order } from "./model.ts";
@@ -32,6 +33,9 @@ const BULK_JOBS_MAX = 7;
 /** A leader change can fail an attempt. */
 const FULL_DISK_ATTEMPTS = 3;
 const TURNS = 6;
+/** A poll has begun to wait when a job arrives, and usually still waits. */
+const ARRIVAL_MS = 30;
+const POLL_WAIT_MS = 150;
 /** Such a job is ready as soon as it is appended. */
 const AT_ONCE = { key: undefined, dedupeId: undefined, delayMs: undefined };
 const LISTED = ["waiting", "active", "retrying", "dead", "finished"] as const;
@@ -82,6 +86,33 @@ export class Workload {
       clients.models.some((model) => !isDeepStrictEqual(jobOf(model, each.serial), each));
     const uncertain = clients.models.length > 1 ? clients.model.filter(isUncertain) : [];
     await this.#audit([job, this.#anyOf(clients.model), ...uncertain]);
+  }
+
+  /** Jobs arrive while a worker is waiting, so that their entry also gets their lease. */
+  async feedWaitingWorker(): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    const group = stage.pick(...GROUPS);
+    for (const each of GROUPS) {
+      for (let left = BACKLOG_JOBS; left > 0 && readyIn(clients.model, each).length > 0; left--) {
+        await clients.step(clients.poll(each, BACKLOG_JOBS));
+        await this.#finishLeases(each);
+      }
+    }
+    const job = this.#anyJob();
+    const produce = (): Promise<void> =>
+      this.#produce(
+        undefined,
+        stage.chance(0.4) ? { jobId: undefined, dedupeId: undefined, delayMs: undefined } : {},
+      );
+    const arrive = async (): Promise<void> => {
+      await stage.sleep(ARRIVAL_MS);
+      await this.#soon(stage.chance(0.85) ? produce : () => this.#call(job, group));
+    };
+    const arrivals = Array.from({ length: stage.pick(1, 1, 2, 3) }, arrive);
+    await clients.step(clients.poll(group, stage.pick(1, 1, 2), POLL_WAIT_MS), ...arrivals);
+    if (clients.models.length > 1) await this.#audit(clients.model.slice(-RECENT_JOBS));
+    await this.#finishLeases(group);
   }
 
   /** J9: on a full disk, which rejects new jobs, `cancelJobs` still succeeds. */

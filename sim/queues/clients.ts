@@ -112,10 +112,13 @@ export class Clients {
   }
 
   /** Leases records, and reports their results. */
-  async work({ consumers }: Served, group: string, topic: Topic): Promise<void> {
+  async work({ consumers }: Served, group: string, topic: Topic, waitMs = 0): Promise<void> {
     const stage = this.#stage;
     const request = requestOf(group, topic);
-    const { leases } = await consumers.work({ ...request, maxLeases: 100 }, { subject: "" });
+    const { leases } = await consumers.work(
+      { ...request, maxLeases: 100, waitMs },
+      { subject: "" },
+    );
     const mayDie = group === MAILER && topic === BY_AGE;
     const results = leases.map(({ lease, records }): WorkResult => {
       const offset = records[0]?.offset ?? 0;

@@ -6,6 +6,7 @@ import { assertClean } from "../storm-seeds.ts";
 /** Names in `RunResult.counts`. Many depend on the seed's choices, so `required-events.ts` cannot demand them. */
 const RARE_STATES = [
   "skipsAcrossPartitions",
+  ...["plain", "inRounds", "lostLeaders", "failedWrites"].map((name) => `combined.${name}`),
   "deletedJobs",
   "discardedLetters",
   "expiredLetters",

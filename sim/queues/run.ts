@@ -1,8 +1,8 @@
 /**
  * The subject `queues`: topics with `retention.unfinished=keep` under an age limit, a size limit and the total limit,
  * with both kinds of groups, transactions and restores. A pipeline of real workers runs beside them, and stalls after
- * the storm. The other rules are in `checker.ts` (U1, U2, U6), `ledger.ts` (U4, U5), `restores.ts` (U7) and
- * `stalls.ts` (U8 to U11).
+ * the storm. The other rules are in `checker.ts` (U1, U2, U6), `ledger.ts` (U4, U5), `restores.ts` (U7),
+ * `stalls.ts` (U8 to U11) and `combined-entries.ts` (U12).
  *
  * - U3: after the faults, retention deletes the expired records that all groups have finished.
  */
@@ -20,6 +20,7 @@ import { Stage } from "./stage.ts";
 import { STALL_SIZES, Stalls } from "./stalls.ts";
 
 const LINES_SHOWN = 120;
+const POLL_WAIT_MS = 1_000;
 
 export async function runQueues(options: RunOptions): Promise<RunResult> {
   const world = worldOf(options);
@@ -83,6 +84,7 @@ function startClients(stage: Stage, clients: Clients): void {
   every(30, (served, topic) => clients.transact(served, topic));
   every(450, (served, topic) => clients.work(served, MAILER, topic));
   every(30, (served, topic) => clients.work(served, VISITOR, topic));
+  every(60, (served, topic) => clients.work(served, MAILER, topic, POLL_WAIT_MS));
   every(200, (served, topic) => clients.commit(served, topic));
   every(300, (served, topic) => clients.deleteGroup(served, topic));
   every(10, ({ consumers, coordinator }) =>

@@ -32,8 +32,16 @@ export interface Served {
   readonly admin: GroupAdmin;
 }
 
+/** Gets the outcome of each batch that the groups add to an entry. */
+type OnExtended = (outcome: Promise<unknown>) => void;
+
 /** Both kinds of groups above a replica, wired as in a server. Nothing is forwarded. */
-export function serve(replica: Replica, clock: Clock, random: Random): Served {
+export function serve(
+  replica: Replica,
+  clock: Clock,
+  random: Random,
+  onExtended?: OnExtended,
+): Served {
   const schedule = (task: () => void): void => void clock.after(0, task);
   const topics = new ClusterLog(replica, {
     ask: () => Promise.reject(replica.appends.notLeader()),
@@ -42,6 +50,15 @@ export function serve(replica: Replica, clock: Clock, random: Random): Served {
     random,
     schedule,
   });
+  const extendEntries = topics.extendEntries.bind(topics);
+  topics.extendEntries = (extender) =>
+    extendEntries((batches, append) =>
+      extender(batches, (batch) => {
+        const outcome = append(batch);
+        onExtended?.(outcome);
+        return outcome;
+      }),
+    );
   const storedIn = (topic: string) => ({
     topics,
     deleteBefore: (offset: number) =>
@@ -97,9 +114,11 @@ export class Server implements Companion {
   sizes: DiskSizes | undefined;
   /** Writes the archive. */
   readonly #tier: Tier;
+  readonly #onExtended: OnExtended;
   #served: Served | undefined;
 
-  constructor(tier: Tier) {
+  constructor(tier: Tier, onExtended: OnExtended) {
+    this.#onExtended = onExtended;
     this.#tier = tier;
   }
 
@@ -113,7 +132,7 @@ export class Server implements Companion {
 
   started(replica: Replica): void {
     const { process, random } = this.#tier.machine;
-    this.#served = serve(replica, process.clock, random);
+    this.#served = serve(replica, process.clock, random, this.#onExtended);
     this.#tier.started(replica);
   }
 

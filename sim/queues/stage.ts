@@ -7,6 +7,7 @@ import { Objects } from "../tiering/objects.ts";
 import { Tier } from "../tiering/tier.ts";
 import type { World } from "../world/index.ts";
 import { QueueChecker } from "./checker.ts";
+import { CombinedEntries } from "./combined-entries.ts";
 import { ClientHistory } from "./jobs.ts";
 import { type DiskSizes, type Served, Server } from "./server.ts";
 
@@ -19,6 +20,7 @@ export class Stage {
   readonly cluster: ReplicaCluster;
   readonly objects: Objects;
   readonly checker: QueueChecker;
+  readonly combined: CombinedEntries;
   readonly history: ClientHistory = new ClientHistory();
   readonly counts: Record<string, number> = {};
   isStormy = false;
@@ -33,6 +35,7 @@ export class Stage {
     this.world = world;
     this.#random = world.random("queues");
     this.objects = new Objects(world.random("objects"));
+    this.combined = new CombinedEntries(this);
     const archive = {
       bucket: new Bucket(world, "bucket", NO_STORE_FAULTS, this.objects.store),
       localBytes,
@@ -44,7 +47,10 @@ export class Stage {
     };
     const swarm = { ...drawMixture(world.random("mixture")).swarm, tiny: true, holdsLevel: false };
     this.cluster = new ReplicaCluster(world, replicas, swarm, (machine) => {
-      return (this.#servers[machine.number - 1] = new Server(new Tier(machine, archive)));
+      const server = new Server(new Tier(machine, archive), (outcome) =>
+        this.combined.extended(machine, outcome),
+      );
+      return (this.#servers[machine.number - 1] = server);
     });
     this.cluster.logStart.ordered(Infinity);
     this.checker = new QueueChecker(this.history, this.cluster.report, (event) =>
@@ -54,6 +60,7 @@ export class Stage {
     const { onCommitted } = fullLog;
     fullLog.onCommitted = (entry) => {
       onCommitted?.(entry);
+      this.combined.committed(entry);
       if (follow === undefined) this.checker.committed(entry);
       else follow(entry);
     };

@@ -70,6 +70,22 @@ export interface TargetedBatch {
   readonly complete?: ((place: BatchPlace) => Uint8Array | undefined) | undefined;
 }
 
+/** A batch that has its offsets, in an entry that is not committed yet. */
+export interface PlacedBatch {
+  readonly topicId: number;
+  readonly partition: number;
+  readonly batch: Uint8Array;
+}
+
+/** Adds one of the server's own batches to an entry. Resolves when that entry is committed. */
+export type AppendToEntry = (batch: TargetedBatch) => Promise<unknown>;
+
+/**
+ * Called by the leader just before it writes a small entry that directly follows the committed ones. `batches` and
+ * `append` are valid only during the call. It must not throw.
+ */
+export type EntryExtender = (batches: readonly PlacedBatch[], append: AppendToEntry) => void;
+
 export interface BatchPlace {
   readonly baseOffset: number;
   readonly receipt: string;

@@ -19,6 +19,7 @@ import type {
   AppendOrigin,
   AppendOutcome,
   Clock,
+  EntryExtender,
   EntryId,
   Observer,
   ProducerIdentity,
@@ -214,16 +215,19 @@ export class ClusterLog {
               ? this.#forwarder.appendAll(batches, options)
               : this.#replica.appends.appendAll(batches, options),
           );
-    void appended.then(
-      () => {
-        this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
-        for (const { batch } of batches) {
-          this.#countAppended(readBatchHeader(batch).recordCount, batch.length);
-        }
-      },
-      (caught: unknown) => this.#countFailure(ProglogError.from(caught)),
-    );
+    this.#countAll(batches, appended, startedAt);
     return appended.finally(() => this.#gate.leave());
+  }
+
+  /** An added batch needs no place in the `AppendGate`, because it ends together with the entry's other appends. */
+  extendEntries(extender: EntryExtender): () => void {
+    return this.#replica.appends.extendEntries((batches, append) =>
+      extender(batches, (batch) => {
+        const appended = append(batch);
+        this.#countAll([batch], appended, this.#clock.monotonic());
+        return appended;
+      }),
+    );
   }
 
   named(name: string): TopicState | undefined {
@@ -398,6 +402,22 @@ export class ClusterLog {
   #countAppended(records: number, bytes: number): void {
     this.#observer.count("appended_records_total", records);
     this.#observer.count("appended_bytes_total", bytes);
+  }
+
+  #countAll(
+    batches: readonly TargetedBatch[],
+    appended: Promise<unknown>,
+    startedAt: number,
+  ): void {
+    void appended.then(
+      () => {
+        this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
+        for (const { batch } of batches) {
+          this.#countAppended(readBatchHeader(batch).recordCount, batch.length);
+        }
+      },
+      (caught: unknown) => this.#countFailure(ProglogError.from(caught)),
+    );
   }
 
   #countEach(

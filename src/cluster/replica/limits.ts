@@ -5,6 +5,8 @@ const MiB = 1024 * KiB;
 
 /** The leader packs batches for topics into entries of about this size. */
 export const topicEntryBytes: number = 16 * KiB;
+/** A larger entry is not offered to an `EntryExtender`, whose work would delay the write for too long. */
+export const extendedEntryBytesMax: number = 64 * KiB;
 
 /**
  * Each pending append counts with at least this size towards `proposalsBytesMax`, which would otherwise not bound the

@@ -7,6 +7,7 @@ import type {
   AppendOrigin,
   AppendOutcome,
   CompactionRound,
+  EntryExtender,
   EntryId,
   Isolation,
   ProducerIdentity,
@@ -97,6 +98,12 @@ export interface Topics {
       "origin" | "signal" | "span" | "isChecked" | "isOfServer" | "isAdmitted"
     >,
   ): Promise<readonly AppendedBatch[]>;
+
+  /**
+   * Lets `extender` add the server's own batches to the entries that this server appends as the leader. It replaces any
+   * earlier extender. Returns a function that removes it.
+   */
+  extendEntries?(extender: EntryExtender): () => void;
 
   /**
    * Waits until this replica's high watermarks cover every record that was committed before the call. This is

@@ -22,6 +22,7 @@ import type {
   AppendOrigin,
   AppendOutcome,
   Clock,
+  EntryExtender,
   InflateInChunks,
   Observer,
   ProducerIdentity,
@@ -312,6 +313,15 @@ export class Appends {
     return () => {
       release();
       this.#consensus.wake();
+    };
+  }
+
+  /** See `Topics.extendEntries`. */
+  extendEntries(extender: EntryExtender): () => void {
+    const decider = this.#decider;
+    decider.extender = extender;
+    return () => {
+      if (decider.extender === extender) decider.extender = undefined;
     };
   }
 

@@ -64,7 +64,8 @@
  *    transaction with its markers and offsets. The entries of a round are not atomic, and a failure
  *    can keep any prefix of them. So the entries that prepare an append come before it and are
  *    valid without it: raising the feature level, creating a topic, registering an unknown producer, or
- *    aborting a transaction that blocks the request.
+ *    aborting a transaction that blocks the request. A batch that `extendEntry` adds shares the entry that it
+ *    refers to.
  * 7. **A stream has no gaps.** A rejection sets `stream.failed`, and that rejects every later append of the stream,
  *    unless its owner clears the field to begin again.
  *
@@ -122,6 +123,7 @@ import {
   ProglogError,
   TRANSACTIONS_LEVEL,
 } from "#base";
+import type { EntryExtender } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE } from "#storage/log";
 import type { Log, TopicChange } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -137,6 +139,7 @@ import { backlogRejection, decide, isExempt } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
+import { extendEntry } from "./entry-extension.ts";
 import { ProducerRules } from "./producer-rules.ts";
 import { isRecordOrBatch } from "./proposals.ts";
 import type {
@@ -148,7 +151,7 @@ import type {
 } from "./proposals.ts";
 import type { ProposalQueue } from "./proposal-queue.ts";
 import type { PendingRises } from "./pending-rises.ts";
-import { RecordBatches } from "./record-batches.ts";
+import { RecordBatches, type RecordBatchesDeps } from "./record-batches.ts";
 import { Responder, type ResponderDeps } from "./responder.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
@@ -171,6 +174,7 @@ export interface DeciderDeps extends ResponderDeps {
 export class Decider {
   /** The latest rise of the feature level that this replica has proposed. */
   lastRise: LevelContent | undefined;
+  extender: EntryExtender | undefined;
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
   readonly #queue: ProposalQueue;
@@ -181,6 +185,7 @@ export class Decider {
   readonly #topics: TopicRules;
   readonly #stamps: ProducerRules;
   readonly #responder: Responder;
+  readonly #batchDeps: RecordBatchesDeps;
   readonly #records: RecordBatches;
 
   readonly #entries = new RoundEntries();
@@ -207,7 +212,7 @@ export class Decider {
     this.#topics = new TopicRules({ log, levelRejection, creators, newTopics });
     this.#stamps = new ProducerRules({ log, producers, transactions });
     this.#responder = new Responder(this.#entries, deps);
-    this.#records = new RecordBatches({
+    this.#batchDeps = {
       entries: this.#entries,
       queue: deps.queue,
       receipts: deps.receipts,
@@ -215,7 +220,8 @@ export class Decider {
       topics: this.#topics,
       stamps: this.#stamps,
       levels: { rejection: levelRejection, raise: (...rise) => this.#raiseLevel(...rise) },
-    });
+    };
+    this.#records = new RecordBatches(this.#batchDeps);
   }
 
   /**
@@ -229,6 +235,7 @@ export class Decider {
     this.#producers.beginRound(round.appendedAt);
     try {
       this.#decideQueued(round);
+      if (this.extender !== undefined) extendEntry(this.extender, round, this.#batchDeps);
       this.#handOver();
     } finally {
       this.#entries.end();

@@ -53,6 +53,11 @@ export class ProposalQueue {
     this.#count(proposal, 1);
   }
 
+  /** Counts a proposal that is decided without having been queued, until `settle` or `fail` is called. */
+  addDequeued(proposal: Proposal): void {
+    this.#count(proposal, 1);
+  }
+
   /** `peek` and `shift` may be called only between this and `endRound`. */
   beginRound(budget: RoundBudget): void {
     this.#waiting.beginRound(budget);

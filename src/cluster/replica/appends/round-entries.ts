@@ -35,6 +35,8 @@ export class RoundEntries {
    * an entry: `ProducerTable` sorts producers by the index of their last entry, so that index must be unique.
    */
   #openProducerId: number | undefined;
+  /** Whether the open entry holds an atomic append. Only `extend` adds to such an entry. */
+  #isOpenAtomic = false;
 
   /**
    * The payloads of this decision round's entries, starting at `#firstIndex`. They are kept even after `take`, because
@@ -56,6 +58,7 @@ export class RoundEntries {
     this.#closed = [];
     this.#openParts = [];
     this.#openBytes = 0;
+    this.#isOpenAtomic = false;
     this.#nextOffsets.clear();
     this.#payloads = [];
   }
@@ -67,6 +70,14 @@ export class RoundEntries {
   /** The index of the newest entry, even if that entry is still open for more batches. */
   get lastIndex(): number {
     return this.#lastClosedIndex + (this.#openParts.length === 0 ? 0 : 1);
+  }
+
+  get openParts(): readonly TopicPart[] {
+    return this.#openParts;
+  }
+
+  get openBytes(): number {
+    return this.#openBytes;
   }
 
   nextOffset(partition: TargetPartition): number {
@@ -81,6 +92,7 @@ export class RoundEntries {
   prepareBatch(partition: TargetPartition, bytes: number, producerId: number | undefined): number {
     const joins =
       !isDefault(partition) &&
+      !this.#isOpenAtomic &&
       this.#openProducerId === producerId &&
       this.#openBytes + bytes <= limits.topicEntryBytes;
     if (!joins) this.#closeOpen();
@@ -98,9 +110,14 @@ export class RoundEntries {
       this.#close(ENTRY_TYPE.records, batch, recordCount);
       return;
     }
+    this.#openProducerId = producerId;
+    this.extend(partition, batch);
+  }
+
+  /** Adds a batch to the open entry, whatever that contains. A batch with a producer needs `addBatch`. */
+  extend(partition: Partition, batch: Uint8Array): void {
     this.#openParts.push({ topicId: partition.topicId, partition: partition.partition, batch });
     this.#openBytes += batch.length;
-    this.#openProducerId = producerId;
     this.#nextOffsets.set(partition, offsetsOf(batch).to);
   }
 
@@ -110,7 +127,10 @@ export class RoundEntries {
    */
   addAtomic(parts: readonly TopicPart[], offsets: ReadonlyMap<Partition, number>): void {
     for (const [partition, nextOffset] of offsets) this.#nextOffsets.set(partition, nextOffset);
-    this.add(ENTRY_TYPE.topicRecords, encodeParts(parts));
+    this.#closeOpen();
+    this.#openParts = [...parts];
+    for (const { batch } of parts) this.#openBytes += batch.length;
+    this.#isOpenAtomic = true;
   }
 
   /** Adds an entry of any type that does not append records to the `default` topic. */
@@ -162,6 +182,7 @@ export class RoundEntries {
     this.#close(ENTRY_TYPE.topicRecords, encodeParts(this.#openParts), 0);
     this.#openParts = [];
     this.#openBytes = 0;
+    this.#isOpenAtomic = false;
   }
 
   #close(type: EntryType, payload: Uint8Array, recordCount: number): void {

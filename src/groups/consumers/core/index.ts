@@ -21,7 +21,7 @@
 export { BulkCancel, type CancelStep, type CancelStop } from "./bulk-cancel.ts";
 export { cancel, makeRoomToCancel, mayNeedManyRanges, withoutCancelled } from "./cancel.ts";
 export { replay } from "./codec.ts";
-export { Dispatcher, type StateRecord, type StoredError } from "./dispatcher.ts";
+export { Dispatcher, type StateEntry, type StateRecord, type StoredError } from "./dispatcher.ts";
 export { countJobs, headStateOf, type JobFacts } from "./job-states.ts";
 export {
   cancelledIn,
@@ -64,7 +64,7 @@ export {
   settledOf,
   wantedBelow,
 } from "./redrive.ts";
-export { awaitsMark, dueLettersEnd, hasReadTo, markRedrive } from "./redrive-marks.ts";
+export { awaitsMark, dueLettersEnd, hasLetters, hasReadTo, markRedrive } from "./redrive-marks.ts";
 export { hasDueLetters } from "./early-letters.ts";
 export { scanAll } from "./scanner.ts";
 export { blockerOfIds } from "./running-ids.ts";

@@ -5,6 +5,7 @@ import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#grou
 import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
+import type { Chunk } from "./chunk.ts";
 import { completed, originOfLetter } from "./dead-letter.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -12,6 +13,9 @@ import type { Dependencies } from "./options.ts";
 import { PartitionRecords } from "./partition-records.ts";
 import type { RecordsOwner } from "./partition-records.ts";
 import type { RecordCache } from "./record-cache.ts";
+
+/** The uncommitted records of one topic, by partition. */
+export type Arrivals = ReadonlyMap<number, Chunk>;
 
 /**
  * Reads records for one group, from its topic's partitions and from its dead-letter topic. It must not be used to read
@@ -64,6 +68,19 @@ export class GroupRecords implements RecordsOwner {
     const wanted = withoutCancelled(all, source);
     return choice === undefined ? wanted : onlyChosen(wanted, choice.redriven);
   };
+
+  /**
+   * Makes uncommitted records visible to this group while `use` runs. They never enter the shared cache, so nothing has
+   * to be undone if their entry fails.
+   */
+  withArrivals(arrivals: Arrivals, use: () => void): void {
+    for (const [partition, chunk] of arrivals) this.#partition(partition).uncommitted = chunk;
+    try {
+      use();
+    } finally {
+      for (const partition of arrivals.keys()) this.#partition(partition).uncommitted = undefined;
+    }
+  }
 
   problemOf(source: Source): ProglogError | undefined {
     const { partition } = source;

@@ -1,16 +1,18 @@
 import { limitError, ProglogError, reported, topicEpochOf, RoundRobinQueue } from "#base";
-import type { Lease, LeasedRecord, WorkResponse } from "#base";
+import type { AppendToEntry, Lease, LeasedRecord, PlacedBatch, WorkResponse } from "#base";
 import { markUnknown, restartLease } from "#groups/consumers/core";
-import type { Dispatcher, Group, Leased, Source } from "#groups/consumers/core";
+import type { Dispatcher, Group, Leased, Report, Source, StateEntry } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
+import { arrivalsIn } from "./arrivals.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
 import { GroupEndings } from "./job-ids/group-endings.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-heads.ts";
+import type { Arrivals } from "./group-records.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { LetterIndexes } from "./jobs/letter-index.ts";
@@ -46,7 +48,8 @@ interface Command {
 
 /**
  * Runs the groups from the time this server has loaded them until it loses leadership or an append fails. Work proceeds
- * in rounds, with one entry in flight. Calls that arrive meanwhile share the next entry.
+ * in rounds, with one entry in flight. Calls that arrive meanwhile share the next entry. The leases of
+ * waiting workers can also join the entry that appends their records (`#extend`).
  */
 export class Leadership {
   readonly groups: ActiveGroups;
@@ -77,6 +80,9 @@ export class Leadership {
    * state in memory is all committed and callbacks run immediately.
    */
   #reads: (() => void)[] | undefined;
+  /** The leases that `#extend` has added to the current round's entry. Settles when their calls have a response. */
+  #extension: Promise<void> | undefined;
+  readonly #stopExtending: (() => void) | undefined;
   #sweepAtMs = 0;
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
   #ended: ProglogError | undefined;
@@ -94,6 +100,7 @@ export class Leadership {
     const progress = { ends: new GroupEndings(this, indexes), cache: this.groups.cache };
     this.delays = new Delays(deps, core, () => this.#requestRound(), progress);
     this.jobs = new Jobs(this, indexes);
+    this.#stopExtending = deps.topics.extendEntries?.((...entry) => this.#extend(...entry));
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }
 
@@ -161,6 +168,7 @@ export class Leadership {
   close(error: ProglogError): void {
     if (this.#ended !== undefined) return;
     this.#ended = error;
+    this.#stopExtending?.();
     this.#timer?.cancel();
     for (const waiting of [this.#backlog.calls, this.#commands, ...this.#unconfirmed]) {
       for (const each of waiting) if (each !== this.#appending) each.reject(error);
@@ -264,26 +272,20 @@ export class Leadership {
       (!this.#isFenced && !this.delays.topics.isEmpty);
     if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
-      // Do not store a handler's error if the record that failed has been erased. This case arises when a record is
-      // erased while a worker is still processing it.
-      const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
+      const kept = this.#withoutErased(errors);
       const batches = round.attachments.batches(wallMs);
       this.#appending = command;
       const appended = await log.append(record, kept.map(recordOfError), batches);
-      this.#appending = undefined;
+      if (this.#extension !== undefined) await this.#extension;
+      this.#appending = this.#extension = undefined;
       this.groups.dying.clear();
-      this.#reporter.committed(reports);
-      this.groups.counters.committed(reports);
+      this.#count(reports);
       this.delays.committed((attachment) => round.attachments.offsetOf(attachment, appended));
       if (this.#hasEnded()) {
         settleCommand?.();
         return;
       }
-      this.#isFenced = true;
-      this.#options.onCommit();
-      this.#rewriter.afterCommit();
-      this.jobs.committed();
-      this.delays.topics.jobRoom.committed(reports.keys());
+      this.#afterCommit(reports);
       settle();
     } else if (command !== undefined || round.responses.some(statesLeases)) {
       this.#confirm(settle);
@@ -292,6 +294,79 @@ export class Leadership {
     }
     this.#unstored.check();
     this.#runReads();
+  }
+
+  /**
+   * Called by the log's leader before it writes an entry. There must be at most one entry with state records in flight,
+   * so this applies only between rounds, and to the current round's own entry.
+   */
+  #extend(batches: readonly PlacedBatch[], append: AppendToEntry): void {
+    const { core, log, deps, session } = this.#options;
+    if (this.groups.polls.isEmpty || !this.#isFenced) return;
+    if (this.#isBusy && !log.isAppending(batches)) return;
+    // A retry that is due may be more urgent than the new records, and only a full round makes it ready.
+    if (core.nextAtMs <= deps.clock.monotonic() || !session.isLeading()) return;
+    const arrivals = attempt(() => arrivalsIn(batches, this.groups));
+    if (arrivals instanceof ProglogError || arrivals.size === 0) return;
+    const lease = (): Promise<void> =>
+      this.#leaseArrivals(arrivals, append).catch((caught: unknown) =>
+        session.fail(failureOf(caught)),
+      );
+    if (this.#isBusy) {
+      this.#extension = lease();
+      return;
+    }
+    this.#isBusy = true;
+    this.#reads = [];
+    void lease().then(() => {
+      this.#unstored.check();
+      this.#runReads();
+      this.#planRound();
+    });
+  }
+
+  /** Everything up to the `await` runs inside the log's decision round. */
+  async #leaseArrivals(arrivals: Map<Group, Arrivals>, append: AppendToEntry): Promise<void> {
+    const { core, log, deps } = this.#options;
+    log.begin(core, deps.clock.monotonic());
+    const round = new ConsumerRound(this.groups, this.delays);
+    const waiting: Call[] = [];
+    this.#unconfirmed.add(waiting);
+    try {
+      round.leaseArrivals(arrivals);
+    } finally {
+      for (const { call } of round.responses) waiting.push(call);
+    }
+    if (core.context.changes.bytes > 0) {
+      const { errors, reports, ...record } = core.takeEntry();
+      await log.extend(append, record, this.#withoutErased(errors).map(recordOfError));
+      this.#count(reports);
+      if (this.#hasEnded()) return;
+      this.#afterCommit(reports);
+    }
+    // The lag is computed only now, so that it includes the entry's other records.
+    const lags = new Map<Group, WorkerProgress>();
+    for (const response of round.responses) this.#settleOf(response, lags)();
+    this.#unconfirmed.delete(waiting);
+  }
+
+  /** A handler's error is not stored if its record was erased while the worker was processing it. */
+  #withoutErased(errors: StateEntry["errors"]): StateEntry["errors"] {
+    const { topics } = this.#options.deps;
+    return errors.filter(({ source, offset }) => !isErasedIn(topics, source, offset));
+  }
+
+  #count(reports: ReadonlyMap<Group, Report>): void {
+    this.#reporter.committed(reports);
+    this.groups.counters.committed(reports);
+  }
+
+  #afterCommit(reports: ReadonlyMap<Group, Report>): void {
+    this.#isFenced = true;
+    this.#options.onCommit();
+    this.#rewriter.afterCommit();
+    this.jobs.committed();
+    this.delays.topics.jobRoom.committed(reports.keys());
   }
 
   /**

@@ -35,6 +35,12 @@ export const quantumSteps = 512;
 export const quantumEntryBytes: number = 16 * KiB;
 /** The fixed amount of the CPU budget (`roundStepsMax`) that is charged for processing a worker call or a group. */
 export const stepsPerCall = 16;
+/**
+ * Leases share the entry of their records only if it has at most `combinedRecordsMax` records of the topic, and only for
+ * the first `combinedGroupsMax` groups of its topics. Producers wait for that work, and larger rounds are efficient anyway.
+ */
+export const combinedRecordsMax = 16;
+export const combinedGroupsMax = 16;
 /** The interval at which a server with active groups checks for deleted topics and added partitions. */
 export const consumerSweepMs = 1_000;
 /** The pause between two attempts to reach a feature level that the groups can do without. */

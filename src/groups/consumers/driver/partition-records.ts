@@ -34,6 +34,8 @@ interface Failure {
 /** One group's view of a partition. It serves lookups from the cache, and starts a read on a miss. */
 export class PartitionRecords implements SourceRecords {
   readonly log: PartitionReader;
+  /** The records that follow the committed ones. Set only during `GroupRecords.withArrivals`. */
+  uncommitted: Chunk | undefined;
   readonly #owner: RecordsOwner;
   readonly #reads = new Map<Purpose, Promise<void>>();
   readonly #failures = new Map<Purpose, Failure>();
@@ -48,7 +50,7 @@ export class PartitionRecords implements SourceRecords {
   }
 
   get end(): number {
-    return this.log.stableOffset;
+    return this.uncommitted?.to ?? this.log.stableOffset;
   }
 
   get isCompacted(): boolean | undefined {
@@ -65,6 +67,7 @@ export class PartitionRecords implements SourceRecords {
   }
 
   keysAt(offset: number, purpose: Purpose): Chunk | undefined {
+    if (this.uncommitted !== undefined && offset >= this.uncommitted.from) return this.uncommitted;
     const { cache, readBytes } = this.#owner;
     const isHead = purpose === "front" || purpose === "peek";
     const bytes = isHead ? Math.min(readBytes, limits.headReadBytes) : readBytes;

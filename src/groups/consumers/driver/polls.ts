@@ -31,6 +31,10 @@ export class Polls {
   readonly #byGroup = new Map<Group, GroupPolls>();
   readonly #deadlines = new Deadlines<Call>();
 
+  get isEmpty(): boolean {
+    return this.#waiting.size === 0;
+  }
+
   get nextAtMs(): number {
     return this.#deadlines.firstAtMs;
   }

@@ -58,10 +58,12 @@ export function progressIn(
   partition: number,
 ): GroupProgress[] {
   const all: GroupProgress[] = [];
+  const end =
+    groups.deps.topics.partition({ topic: topic.name, partition })?.highWatermark ?? Infinity;
   for (const { name, topicId, partitions } of groups.core.reading(topic.name)) {
     if (topicId !== topic.id) continue;
     const source = partitions[partition];
-    const lanes = source && unfinishedIn(groups, source);
+    const lanes = source && unfinishedIn(groups, source, end);
     all.push({ group: name, ...lanes, offset: source === undefined ? 0 : lowestOf(source) });
   }
   const owner = partition === 0 ? groups.withDeadTopic(topic.name) : undefined;
@@ -77,15 +79,21 @@ export function progressIn(
   return all;
 }
 
-/** A backlog counts everything after the reported cursor, so that cursor must be beyond the cancelled records. */
+/**
+ * A backlog counts everything after the reported cursor, so that cursor must be beyond the cancelled records. It also
+ * counts the uncommitted records from `end` on, so those are left out here even if they are already leased.
+ */
 function unfinishedIn(
   { sizes }: ActiveGroups,
   source: Source,
+  end: number,
 ): Pick<GroupProgress, "cursor" | "pendingRecords" | "pendingRecordBytes"> {
-  const cursor = Math.max(source.cursor, source.cancelled?.ranges.at(-1)?.to ?? 0);
-  const unread = cursor - source.cursor - cancelledIn(source, source.cursor, cursor);
+  const uncommitted = Math.min(source.pending, Math.max(0, source.cursor - end));
+  const readTo = source.cursor - uncommitted;
+  const cursor = Math.max(readTo, source.cancelled?.ranges.at(-1)?.to ?? 0);
+  const unread = cursor - readTo - cancelledIn(source, readTo, cursor);
   const pendingRecordBytes = (): number | undefined => sizes.averageBytes(source, cursor);
-  return { cursor, pendingRecords: source.pending + unread, pendingRecordBytes };
+  return { cursor, pendingRecords: source.pending - uncommitted + unread, pendingRecordBytes };
 }
 
 /** The number of unfinished records, including redriven dead letters. */

@@ -25,6 +25,7 @@ import { leaseLost } from "./call.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays, OutputTopics } from "./delays/delays.ts";
+import type { Arrivals } from "./group-records.ts";
 import { type Draft, Undecided } from "./job-ids/job-plans.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
@@ -121,6 +122,19 @@ export class ConsumerRound {
     }
     if (!backlog.areDelaysFirst) this.#delays.run(this.attachments);
     this.#endWaits();
+  }
+
+  /** Instead of `run`: only grants leases, for an entry that already contains the `arrivals`. */
+  leaseArrivals(arrivalsByGroup: ReadonlyMap<Group, Arrivals>): void {
+    const groups = this.#groups;
+    groups.cache.beginRound();
+    for (const [group, arrivals] of arrivalsByGroup) {
+      if (!this.#hasCapacity()) return;
+      // An awake group has work for a full round, which could make a more urgent record ready.
+      if (!groups.refresh(group) || group.context.awake.has(group)) continue;
+      this.#steps -= groups.freeGone(group);
+      groups.use(group).records.withArrivals(arrivals, () => this.#lease(group));
+    }
   }
 
   #admitCalls(backlog: Backlog): void {
@@ -374,6 +388,11 @@ export class ConsumerRound {
     this.#steps -= groups.freeGone(group);
     this.#steps -= writeDeadLetters(groups, group, this.attachments);
     this.#resume(group);
+    this.#lease(group);
+  }
+
+  #lease(group: Group): void {
+    const groups = this.#groups;
     const calls = groups.polls.of(group);
     if (calls.size === 0 || !this.#coversTopic(group)) return;
     // Without room for progress, only new leases stop. The existing ones need little space to end.

@@ -6,7 +6,14 @@ import {
   isInternalName,
   ProglogError,
 } from "#base";
-import type { AppendedBatch, RecordHeader, RecordInput, TargetedBatch } from "#base";
+import type {
+  AppendedBatch,
+  AppendToEntry,
+  PlacedBatch,
+  RecordHeader,
+  RecordInput,
+  TargetedBatch,
+} from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
 import type { StateRecord, StoredGroups } from "#groups/consumers/core";
 import { scanTopic, StateGrowth } from "#server/service";
@@ -32,8 +39,10 @@ export class StateLog {
   readonly #deps: Dependencies;
   /** Whether the state topic exists. The first append creates it, so a cluster without consumers has no such topic. */
   exists = false;
-  /** The offset of the next record. */
+  /** The offset of the next record. It includes the records that are not committed yet. */
   next = 0;
+  /** The state batch for which `append` is waiting. */
+  #appending: Uint8Array | undefined;
   /**
    * Counts the bytes appended since the state topic was last compacted (see `StateRewriter`). A new leader starts the
    * count with the bytes that it has loaded.
@@ -92,20 +101,43 @@ export class StateLog {
     errors: readonly RecordInput[],
     attached: readonly TargetedBatch[],
   ): Promise<readonly AppendedBatch[]> {
-    const { topics, clock } = this.#deps;
+    const { topics } = this.#deps;
     // Never recreate a deleted topic here, because it would then hold only part of the state.
     const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
-    const batch = encodeBatch([recordOfState(record), ...errors], {
-      nowMs: Math.floor(clock.now()),
-    });
-    const appended = await topics.appendAll(
+    const batch = (this.#appending = this.#batchOf(record, errors));
+    const committed = topics.appendAll(
       [{ to, batch, expectedOffset: this.next }, ...attached],
       CHECKED,
     );
-    this.exists = true;
     this.next += 1 + errors.length;
+    const appended = await committed;
+    this.#appending = undefined;
+    this.exists = true;
     this.growth.add(batch.length);
     return appended.slice(1);
+  }
+
+  /** Whether these are the batches of the entry for which `append` is waiting. */
+  isAppending(batches: readonly PlacedBatch[]): boolean {
+    return batches[0]?.batch === this.#appending;
+  }
+
+  /** Like `append`, but adds the records to an entry that the leader is about to write. */
+  extend(
+    append: AppendToEntry,
+    record: StateRecord,
+    errors: readonly RecordInput[],
+  ): Promise<unknown> {
+    const batch = this.#batchOf(record, errors);
+    const expectedOffset = this.next;
+    this.next += 1 + errors.length;
+    this.growth.add(batch.length);
+    return append({ to: { topic: CONSUMERS_TOPIC, partition: 0 }, batch, expectedOffset });
+  }
+
+  #batchOf(record: StateRecord, errors: readonly RecordInput[]): Uint8Array {
+    const nowMs = Math.floor(this.#deps.clock.now());
+    return encodeBatch([recordOfState(record), ...errors], { nowMs });
   }
 
   async #read(signal: AbortSignal): Promise<StoredGroups> {

@@ -127,7 +127,7 @@ function unfinishedOffsets(source: Source, to: number, countMax: number): number
     if (hasHead) offsets.push(from);
     if (later !== undefined) offsets.push(...later.slice(0, Math.min(later.length, perLane)));
   }
-  return offsets;
+  return offsets.filter((offset) => offset < to);
 }
 
 function sizeOf(found: Found): number {
