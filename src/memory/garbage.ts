@@ -58,12 +58,15 @@ export class Collector {
   }
 }
 
+/** The collector of this thread. Undefined in an application that embeds the server, whose pauses are not ours to cause. */
+let threadCollector: Collector | undefined;
+
 /**
  * Forces collections in the calling thread when the process is near its memory limit and the thread has too much
  * garbage. `share` names the thread's garbage budget in the memory plan.
  */
 export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): void {
-  const collector = new Collector();
+  const collector = (threadCollector = new Collector());
   afterCollections(() => {
     const plan = memoryPlan();
     // At about one budget's worth of garbage, V8 starts an incremental collection by itself. A forced collection pauses
@@ -76,6 +79,15 @@ export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): 
       collector.collect();
     }
   });
+}
+
+/**
+ * Forces a collection if allocating `bytes` would bring the process near its memory limit. `boundGarbage` reacts only
+ * after an allocation, which is too late for a large one.
+ */
+export function collectBefore(bytes: number): void {
+  if (threadCollector === undefined || !mayPause()) return;
+  if (usedMemoryBytes() + bytes > memoryPlan().criticalBytes) threadCollector.collect();
 }
 
 /**

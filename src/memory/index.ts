@@ -4,7 +4,7 @@
  * Start with `memory-plan.ts`, which defines the budgets. The other files detect the memory limit, and keep V8's heap
  * within its budget.
  */
-export { boundGarbage, Collector } from "./garbage.ts";
+export { boundGarbage, collectBefore, Collector } from "./garbage.ts";
 export { letHeapGrow } from "./heap-growth.ts";
 export { nodeFlags, nodeMemoryBytes } from "./heap-size.ts";
 export type { MemoryPlan } from "./memory-plan.ts";

@@ -39,7 +39,14 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "schemas/formats": ["base", "memory", "threads", "storage/compression"],
   "schemas/registry": ["base", "storage/compression", "server/service", "schemas/formats"],
-  "protocols/http": ["base", "storage/compression", "api/methods", "api/codecs", "server/service"],
+  "protocols/http": [
+    "base",
+    "memory",
+    "storage/compression",
+    "api/methods",
+    "api/codecs",
+    "server/service",
+  ],
   "protocols/grpc": [
     "base",
     "memory",

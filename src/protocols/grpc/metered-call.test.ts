@@ -33,6 +33,7 @@ function heldCall(t: TestContext, method: "Produce" | "ProduceStream" | "Consume
     wantsNotices: true,
     connection: { throttledCalls: new Set() },
     identify: () => client,
+    delivered: () => undefined,
     hold: (bytes: number) => void (seen.heldBytes += bytes),
   };
   const meter = new CallMeter(server.table, { beginning } as unknown as GrpcConnections);

@@ -9,7 +9,7 @@ import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next, Status } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
 import { explainRejections } from "./message-size.ts";
-import type { OpenCall } from "./open-call.ts";
+import type { MessageDecoder, OpenCall } from "./open-call.ts";
 
 /**
  * The quota for which the requests of a method wait. Read streams wait in `TailStream`, and the calls of workers in
@@ -36,6 +36,13 @@ export class CallMeter {
     this.#clients = clients;
     this.#connections = connections;
   }
+
+  /** Must be the first interceptor, because only grpc-js's own call object has the decoder. It adds no object. */
+  readonly findDecoder: Interceptor = (_method, call) => {
+    const open = this.#connections.beginning;
+    if (open !== undefined) open.decoder = (call as { decoder?: MessageDecoder }).decoder;
+    return call;
+  };
 
   /** Must precede `coalescing`, which expects no other writer beside the handler. */
   readonly interceptor: Interceptor = ({ path, responseStream }, call) => {
@@ -89,7 +96,13 @@ class MeteredCall extends InterceptedCall {
     if (isStream) open.metered = this;
   }
 
+  override startRead(): void {
+    this.#open.isReadPending = true;
+    super.startRead();
+  }
+
   override onReceiveMessage(message: Buffer): void {
+    this.#open.delivered();
     const key = this.#key;
     this.#client.count(1, message.length, 0);
     if (key === undefined || this.#isOver || this.#client.throttle(key) === undefined) {

@@ -3,8 +3,10 @@ import type { Socket } from "node:net";
 import { LOG_METHODS } from "#api/codecs";
 import { CLIENT_ID_HEADER, decodeClientId, THROTTLE_HEADER } from "#base";
 import type { ProglogError, Sender } from "#base";
-import { headersCost, Holding } from "#server/service";
+import { headersCost, Holding, isLargeRequest } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable } from "#server/service";
+import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
 
@@ -13,6 +15,11 @@ import type { GrpcConnection } from "./connection.ts";
  * headers, a call was measured at 5.7 KB on the heap, plus 4.5 KB off the heap.
  */
 const CALL_BYTES = 3_700;
+
+/** Not part of grpc-js's public interface, so a later version may lack the field. */
+export interface MessageDecoder {
+  readonly readPartialMessage?: Buffer[];
+}
 
 /** A gRPC call from its headers to the end of its stream, and the memory held for it. */
 export class OpenCall extends Holding {
@@ -35,11 +42,16 @@ export class OpenCall extends Holding {
   stopReading: ((error: ProglogError) => void) | undefined;
   /** Whether the client has sent `THROTTLE_HEADER`. */
   wantsNotices = false;
+  /** Whether the handler has asked for a message and not received it yet. */
+  isReadPending = false;
+  /** grpc-js's parser of this call's messages. */
+  decoder: MessageDecoder | undefined;
   readonly #requests: RequestMeter;
   #clientId = "";
   #userAgent = "";
-  /** The part of the held memory that `holdUnread` has added. */
+  /** The bytes in the stream's buffer at the last `holdUnread`, and the memory that is held for that buffer. */
   #unreadBytes = 0;
+  #bufferBytes = 0;
 
   constructor(
     connection: GrpcConnection,
@@ -79,8 +91,15 @@ export class OpenCall extends Holding {
   holdUnread(): number {
     const change = this.stream.readableLength - this.#unreadBytes;
     this.#unreadBytes += change;
-    this.hold(change);
+    this.#holdBuffer();
     return change;
+  }
+
+  #holdBuffer(): void {
+    const bytes = this.awaitsTurn ? serviceLimits.unreadRequestBytes : this.#unreadBytes;
+    const change = bytes - this.#bufferBytes;
+    this.#bufferBytes = bytes;
+    this.hold(change);
   }
 
   /** Drops the rest of a rejected call's request, which grpc-js would buffer until the client ends the stream. */
@@ -92,7 +111,34 @@ export class OpenCall extends Holding {
   /** Counts a chunk of a request. */
   received(chunk: Buffer): void {
     this.connection.received(chunk.length);
-    this.hold(this.#requests.take(chunk));
+    const requests = this.#requests;
+    const { begunCount } = requests;
+    this.hold(requests.take(chunk));
+    if (requests.begunCount > begunCount) this.#begin(requests.incompleteBytes);
+    // Pause after every chunk, because grpc-js resumes the stream whenever the handler asks for a message.
+    if (this.awaitsTurn) this.stream.pause();
+  }
+
+  /** Call it when grpc-js has delivered a message. */
+  delivered(): void {
+    this.isReadPending = false;
+    // grpc-js keeps the chunks of a message until the next one begins, so an idle stream would keep them forever.
+    if (this.#requests.incompleteBytes === 0) this.decoder?.readPartialMessage?.splice(0);
+  }
+
+  #begin(bytes: number): void {
+    const { client } = this;
+    // grpc-js rejects an oversized message without buffering it.
+    if (client === undefined || !isLargeRequest(bytes) || bytes > baseLimits.grpcAppendBytesMax) {
+      return;
+    }
+    this.beginLarge(client.sender, bytes, () => {
+      // If the handler does not want a message yet, its next read resumes the stream.
+      if (this.isReadPending) this.stream.resume();
+    });
+    if (!this.awaitsTurn) return;
+    this.connection.throttledCalls.add(this);
+    this.#holdBuffer();
   }
 }
 
@@ -173,6 +219,8 @@ const REFLECTION_WEIGHT = 128;
  */
 export class RequestMeter {
   held = 0;
+  /** How many messages have announced their length. */
+  begunCount = 0;
   readonly #isRequestStream: boolean;
   readonly #weight: number;
   /** How many bytes of the current message's five-byte gRPC prefix have arrived. */
@@ -186,11 +234,17 @@ export class RequestMeter {
     this.#weight = path.startsWith(REFLECTION) ? REFLECTION_WEIGHT : 1;
   }
 
+  /** The length of the message that has arrived only in part, or 0. */
+  get incompleteBytes(): number {
+    return this.#prefixBytes === PREFIX_BYTES ? this.#length : 0;
+  }
+
   /** Accounts for a received chunk. Returns by how many bytes `held` changed, which can be negative. */
   take(chunk: Buffer): number {
     const before = this.held;
-    if (this.#isRequestStream) this.#read(chunk);
-    else this.held += this.#weight * chunk.length;
+    this.#read(chunk);
+    if (!this.#isRequestStream) this.held += this.#weight * chunk.length;
+    else this.held = this.#prefixBytes === 0 ? 0 : this.#length - this.#missing;
     return this.held - before;
   }
 
@@ -202,6 +256,7 @@ export class RequestMeter {
         this.#length = this.#prefixBytes === 0 ? 0 : this.#length * 256 + byte;
         this.#missing = this.#length;
         this.#prefixBytes += 1;
+        if (this.#prefixBytes === PREFIX_BYTES) this.begunCount += 1;
       } else {
         const taken = Math.min(this.#missing, chunk.length - at);
         this.#missing -= taken;
@@ -209,6 +264,5 @@ export class RequestMeter {
       }
       if (this.#prefixBytes === PREFIX_BYTES && this.#missing === 0) this.#prefixBytes = 0;
     }
-    this.held = this.#prefixBytes === 0 ? 0 : this.#length - this.#missing;
   }
 }

@@ -1,6 +1,7 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { ProglogError } from "#base";
 import type { Sender } from "#base";
+import { isLargeRequest } from "#server/service";
 import type { InFlightAppends, WaitingAppend } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 import { CallOrigin } from "./calls.ts";
@@ -104,6 +105,7 @@ export class ProduceCall {
   /** Call when a message's appends have settled, even if its response must still wait for earlier responses. */
   release(bytes: number): void {
     this.#options.inFlight.release(this.#sender, bytes);
+    if (isLargeRequest(bytes)) openCallOf(this.#call)?.endLarge();
   }
 
   /** Puts a message back at the front of the stream's read buffer. Call this only while reading is paused. */

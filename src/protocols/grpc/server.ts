@@ -106,6 +106,7 @@ export class GrpcServer implements AsyncDisposable {
       // Channelz costs two objects per call and is not used.
       "grpc.enable_channelz": 0,
       interceptors: [
+        this.#callMeter.findDecoder,
         ...(options.calls === undefined ? [] : [watching(options.calls)]),
         this.#callMeter.interceptor,
         coalescing(this.#connections),

@@ -9,7 +9,7 @@ import {
   encodeWorkResponse,
 } from "#api/codecs";
 import type { ProglogError, WorkResponse } from "#base";
-import { failureOf, workBudget } from "#server/service";
+import { failureOf, isLargeRequest, workBudget } from "#server/service";
 import type { WorkCalls } from "#server/service";
 import { counted, lazySignalOf } from "./calls.ts";
 import type { StatusOf, UnaryCall } from "./calls.ts";
@@ -118,6 +118,7 @@ export class WorkStream {
     } catch (caught) {
       this.#ending = { error: failureOf(caught) };
     }
+    if (isLargeRequest(request.length)) open?.endLarge();
     open?.hold(-heldBytes);
     open?.holdResponse(-responseBytes);
     this.#isResponding = false;

@@ -1,9 +1,11 @@
 import type { IncomingMessage } from "node:http";
 import { ProglogError, sizeAdvice, TextBytes } from "#base";
 import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import type { Http2ServerRequest } from "node:http2";
-import type { ErrorCode } from "#base";
+import type { ErrorCode, Sender } from "#base";
+import { isLargeRequest } from "#server/service";
 import type { Holding } from "#server/service";
 
 type TooLargeCode = Extract<ErrorCode, "RECORD_TOO_LARGE" | "BATCH_TOO_LARGE">;
@@ -91,6 +93,35 @@ export function receiveBody(
     // Over HTTP/2 a truncated body also emits `end`, but `aborted` comes first.
     request.on("aborted", leave);
   });
+}
+
+/**
+ * Pauses a large body until its turn (see `LargeRequests`). Call it after `receiveBody`. A body of unknown length counts
+ * as `bodyBytesMax` once it proves to be large.
+ */
+export function paceBody(
+  request: IncomingMessage,
+  bodyBytesMax: number,
+  open: Holding,
+  sender: Sender,
+): void {
+  const declared = declaredLength(request);
+  const bytes = Math.min(declared ?? Infinity, bodyBytesMax);
+  if (!isLargeRequest(bytes)) return;
+  let received = 0;
+  const onData = (chunk: Buffer): void => {
+    received += chunk.length;
+    if (!isLargeRequest(declared ?? received)) return;
+    request.off("data", onData);
+    open.beginLarge(sender, bytes, () => {
+      open.hold(-serviceLimits.unreadRequestBytes);
+      request.resume();
+    });
+    if (!open.awaitsTurn) return;
+    request.pause();
+    open.hold(serviceLimits.unreadRequestBytes);
+  };
+  request.on("data", onData);
 }
 
 /** Builds the error for an oversized body. `bytes` is the declared length, or the number of bytes received so far. */

@@ -14,7 +14,7 @@ import type {
 } from "#base";
 import { boundedText, failureOf, QuotaTurn } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable, QuotaKey } from "#server/service";
-import { checkBody, declaredLength, receiveBody } from "./body.ts";
+import { checkBody, declaredLength, paceBody, receiveBody } from "./body.ts";
 import type { TooLarge } from "./body.ts";
 import { challengeOf } from "./challenge.ts";
 import { clientIdIn } from "./client-id.ts";
@@ -203,7 +203,9 @@ export class HttpExchange {
         this.#awaitsContinue = false;
         this.response.writeContinue();
       }
-      const body = await receiveBody(this.request, bodyBytesMax, tooLarge, this.open);
+      const receiving = receiveBody(this.request, bodyBytesMax, tooLarge, this.open);
+      paceBody(this.request, bodyBytesMax, this.open, this.sender);
+      const body = await receiving;
       this.throwIfRevoked();
       this.call.received(body.length);
       this.client?.count(0, body.length, 0);

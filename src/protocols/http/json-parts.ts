@@ -4,7 +4,9 @@ import { asObject, isJsonSpace, jsonLimit, JsonList, JsonScanner, parseChecked }
 import type { JsonObject } from "#api/codecs";
 import { ElementBudget, invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
 import type { Clock } from "#base";
+import { collectBefore } from "#memory";
 import * as apiLimits from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -46,7 +48,12 @@ const largeSteps = new Semaphore(1);
  * would block the event loop for longer than an election timeout.
  */
 export function largeStep<T>(step: () => T): Promise<T> {
-  return largeSteps.run(() => sleep(systemClock, limits.largeJsonPauseMs).then(step));
+  return largeSteps.run(async () => {
+    await sleep(systemClock, limits.largeJsonPauseMs);
+    // Each pass can allocate a copy of the body, and makes an earlier copy garbage.
+    collectBefore(baseLimits.largeEntryBytesMax);
+    return step();
+  });
 }
 
 /**

@@ -76,6 +76,7 @@ export {
   inFlightAppendsOf,
   type WaitingAppend,
 } from "./memory/in-flight-appends.ts";
+export { isLargeRequest } from "./memory/large-requests.ts";
 export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { epochEnd, type EpochLookup, logStart, UNKNOWN_EPOCH } from "./leader-epochs.ts";

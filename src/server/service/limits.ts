@@ -63,6 +63,12 @@ export const largeBatchMeterFraction: number = 1 / 3;
  * are reading them.
  */
 export const heldEntriesMeterFraction: number = 1 / 2;
+/** How many copies of a large request exist at most: as received, joined, decoded, and as a log entry. */
+export const largeRequestCopies = 4;
+/** How long a large request may delay others. The largest one arrives in half of this time at 100 Mbit/s. */
+export const largeTurnMs = 3_000;
+/** The memory that a request is charged while it waits unread: HTTP/2's flow-control window. */
+export const unreadRequestBytes: number = 2 ** 20;
 /**
  * While other batches wait, a large batch stays in memory for `largeBatchStayMs` or for `largeBatchStayPerLoad` times
  * its load time, whichever is longer. This bounds the share of time spent on repeated decompression.

@@ -79,6 +79,27 @@ test("a record that is larger than every cache reaches a lagging follower and a 
   assert.deepEqual(found, [...sizes, ...sizes]);
 });
 
+test("eight clients append records of 15 MiB over gRPC and HTTP within 256 MiB", async (t) => {
+  await using server = new AgentProcess({ dataDir: makeFolder(t), flags: [LIMIT] });
+  const address = await server.ready;
+  const options = { recordBytesMax: 16 * MiB };
+  await using client = connect(address);
+  await client.createTopic("large", { settings: { "max.message.bytes": String(16 * MiB) } });
+  let peakMiB = 0;
+  using _sampling = setInterval(() => (peakMiB = Math.max(peakMiB, anonymousMiB(server))), 20);
+  const value = "x".repeat(15 * MiB);
+  const appends = range(8).map(async (at) => {
+    await using overGrpc = connect(address, { ...options, timeoutMs: 120_000 });
+    const writer = at < 6 ? overGrpc : connectOverHttp(`http://${address}`, options);
+    for (const _ of range(2)) await writer.topic("large").produce({ value });
+  });
+  await Promise.all(appends);
+  t.diagnostic(`peak: ${peakMiB.toFixed(0)} MiB`);
+  assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
+  assert.equal((await client.topic("large").offsets()).next, 16);
+  assert.doesNotMatch(server.stderr, /connection.cut/);
+});
+
 test("records that decompress to 2.5 MiB are appended, sorted, evicted and read within 256 MiB", async (t) => {
   const folder = makeFolder(t);
   const archive = join(folder, "archive");

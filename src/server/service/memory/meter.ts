@@ -3,6 +3,7 @@ import type { Sender } from "#base";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { LargeRequests, type LargeTurn } from "./large-requests.ts";
 import { LoginBodies } from "./login-bodies.ts";
 
 /** The reason for closing a connection, as it is logged. */
@@ -47,6 +48,7 @@ export class Meter {
   readonly callsBytesMax: number;
   /** The part of `bytesMax` for the bodies of requests whose password or token is still being checked. */
   readonly loginBodies: LoginBodies;
+  readonly largeRequests: LargeRequests;
   #bytes = 0;
   readonly #held: typeof heldEntries;
   readonly #calls = new Shares(limits.callsMax, baseLimits.clientShareOfFree);
@@ -60,6 +62,7 @@ export class Meter {
     this.bytesMax = bytesMax ?? memoryPlan().requestBytes;
     this.callsBytesMax = callsBytesMax ?? memoryPlan().callBytes;
     this.loginBodies = new LoginBodies(LOGIN_BODIES_FRACTION * this.bytesMax);
+    this.largeRequests = new LargeRequests(this.bytesMax / limits.largeRequestCopies);
     this.#callsBytes = new Shares(this.callsBytesMax, baseLimits.clientShareOfFree);
   }
 
@@ -313,6 +316,8 @@ export class Holding {
   #held = 0;
   #unread = 0;
   #isOver = false;
+  /** The turns of the call's large requests, oldest first. */
+  #turns: LargeTurn[] | undefined;
 
   /** `bytes`: the initial cost, for objects and headers. */
   constructor(account: Account, bytes: number) {
@@ -338,10 +343,28 @@ export class Holding {
     this.#account.holdResponse(bytes);
   }
 
+  /** Whether the call's latest large request must not be read yet. */
+  get awaitsTurn(): boolean {
+    return this.#turns?.at(-1)?.isWaiting === true;
+  }
+
+  /** Announces a large request. If `awaitsTurn` is true afterwards, stop reading it until `onStart` is called. */
+  beginLarge(sender: Sender, bytes: number, onStart: () => void): void {
+    if (this.#isOver) return;
+    (this.#turns ??= []).push(this.#account.meter.largeRequests.enter(sender, bytes, onStart));
+  }
+
+  /** Ends the turn of a stream's oldest large request. */
+  endLarge(): void {
+    this.#turns?.shift()?.end();
+  }
+
   /** Releases all memory of the call. */
   end(): void {
     if (this.#isOver) return;
     this.#isOver = true;
+    // Newest first, so that a waiting turn does not start when an earlier one ends.
+    if (this.#turns !== undefined) for (const turn of this.#turns.toReversed()) turn.end();
     if (!this.isRejected) this.#account.end(this.#callBytes);
     this.#account.hold(-this.#held);
     this.#account.holdResponse(-this.#unread);

@@ -1,0 +1,108 @@
+/** Every way to send a large request waits for a turn, and ends it without the help of its timer. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect as connectHttp2 } from "node:http2";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { encodeBatch, limits } from "../../src/base/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { OpenCall } from "../../src/protocols/grpc/open-call.ts";
+import { Holding, processMeter } from "../../src/server/service/index.ts";
+import { startServer } from "../support/server.ts";
+import { until } from "../support/until.ts";
+
+const value = "x".repeat(4_000_000);
+const body = JSON.stringify({ value });
+const recordBytesMax = limits.largeRecordBytesMax;
+
+test("large requests", async (t) => {
+  const { rpcAddress } = await startServer(t);
+  await using client = connect(rpcAddress, { recordBytesMax, timeoutMs: 60_000 });
+  await client.createTopic("large", { settings: { "max.message.bytes": String(recordBytesMax) } });
+  await client.topic("jobs", { create: true }).produce({ value: "a" });
+  const topic = client.topic("large");
+  const path = "/v1/records?topic=large";
+  const headers = { "content-type": "application/json" };
+  const post = async (sent: string | Readable): Promise<void> => {
+    const options = { method: "POST", headers, body: sent, duplex: "half" } as const;
+    const response = await fetch(`http://${rpcAddress}${path}`, options);
+    assert.ok(response.ok, await response.text());
+  };
+
+  const ways: Record<string, () => Promise<unknown>> = {
+    produce: () => topic.produce({ value }),
+    produceAll: () => client.produceAll([{ topic: "large", records: [{ value }] }]),
+    produceBatches: () => {
+      const batch = encodeBatch([{ value: Buffer.from(value) }], { nowMs: 1, recordBytesMax });
+      return topic.produceBatches([batch], 2);
+    },
+    "a producer": async () => {
+      await using producer = topic.producer();
+      await producer.send({ value });
+      await producer.flush();
+    },
+    "a worker's output": () =>
+      client
+        .topic("jobs")
+        .consumer("work", { follow: false })
+        .run((record) => record.produce("large", { value })),
+    "HTTP/1.1": () => post(body),
+    "HTTP/1.1 without a length": () => post(Readable.from([Buffer.from(body)])),
+    "HTTP/2": async () => {
+      const session = connectHttp2(`http://${rpcAddress}`);
+      t.after(() => session.destroy());
+      const request = session.request({ ":method": "POST", ":path": path, ...headers });
+      await once(request.end(body).resume(), "end");
+    },
+  };
+
+  const { largeRequests } = processMeter();
+  const enter = largeRequests.enter.bind(largeRequests);
+  const delivered = t.mock.method(OpenCall.prototype, "delivered");
+  for (const [name, send] of Object.entries(ways)) {
+    await t.test(`wait for a turn: ${name}`, async (t) => {
+      const before = (await topic.offsets()).next;
+      const events: string[] = [];
+      const waiting: typeof enter = (sender, bytes, onStart) => {
+        const other = enter({ subject: "other" }, Number.MAX_SAFE_INTEGER, () => undefined);
+        const turn = enter(sender, bytes, onStart);
+        events.push(turn.isWaiting ? "waits" : "starts");
+        setImmediate(() => other.end());
+        const end = turn.end.bind(turn);
+        turn.end = () => {
+          events.push("ends");
+          end();
+        };
+        return turn;
+      };
+      t.mock.method(largeRequests, "enter", waiting);
+      const endLarge = t.mock.method(Holding.prototype, "endLarge");
+      await send();
+      await until(() => events.length > 1);
+      assert.deepEqual(events, ["waits", "ends"]);
+      // A stream can stay open, so its turn must end with the request.
+      if (name === "a producer") assert.equal(endLarge.mock.callCount(), 1);
+      assert.equal((await topic.offsets()).next, before + 1);
+    });
+  }
+
+  await t.test("end their turn on a worker's stream", async (t) => {
+    const endLarge = t.mock.method(Holding.prototype, "endLarge");
+    const session = connectHttp2(`http://${rpcAddress}`);
+    t.after(() => session.destroy());
+    const method = { ":method": "POST", ":path": "/log.v1.Log/WorkStream" };
+    const request = session.request({ ...method, "content-type": "application/grpc" });
+    const message = Buffer.alloc(5 + value.length);
+    message.writeUInt32BE(value.length, 1);
+    request.resume().write(message);
+    await once(request, "end");
+    assert.equal(endLarge.mock.callCount(), 1);
+  });
+
+  await t.test("leave no chunks in grpc-js", () => {
+    assert.ok(delivered.mock.callCount() > 0);
+    for (const call of delivered.mock.calls) {
+      assert.equal((call.this as OpenCall).decoder?.readPartialMessage?.length, 0);
+    }
+  });
+});
