@@ -2,7 +2,22 @@
 import type { Command } from "commander";
 import { type WordHint, wordHint } from "./word-hint.ts";
 
+/** `queue` is no command. Its hints are for the word after it. */
 export const GUESSED_COMMANDS: readonly WordHint[] = [
+  ["create", "use proglog job add --create, or proglog topic create", "queue"],
+  ["delete remove rm", "use proglog topic delete", "queue"],
+  ["add addBulk", "use proglog job add", "job,queue"],
+  ["pause", "use proglog group pause GROUP", "job,queue"],
+  ["resume", "use proglog group resume GROUP", "job,queue"],
+  [
+    "promote",
+    "use proglog topic release TOPIC ID; proglog topic pending shows the ids",
+    "job,queue",
+  ],
+  ["obliterate", "use proglog topic delete", "job,queue"],
+  ["getJob getState", "use proglog job state", "job,queue"],
+  ["getJobs", "use proglog job list", "job,queue"],
+  ["retryJobs", "use proglog group redrive GROUP", "job,queue"],
   [
     "queue queues",
     "a queue is a topic with a consumer group: use proglog topic list, proglog group list or proglog job list",
@@ -18,8 +33,8 @@ export const GUESSED_COMMANDS: readonly WordHint[] = [
   ["offsets", "use proglog group describe GROUP", "group"],
   ["replay rewind", "use proglog group reset, or proglog group redrive for dead letters"],
   ["submit enqueue push", "use proglog job add", "job"],
-  ["count stats size", "use proglog job counts", "job"],
-  ["drain purge clear empty", "use proglog job cancel --all", "job"],
+  ["count counts stats size getJobCounts", "use proglog job counts", "job,queue"],
+  ["drain clean purge clear empty", "use proglog job cancel --all", "job,queue"],
   ["delete remove rm", "use proglog job cancel, or proglog group discard for dead letters", "job"],
   ["purge clear", "use proglog group discard for dead letters, or proglog group reset", "group"],
   ["ls show get rm", "name the resource first, as in proglog topic list", ""],
@@ -59,6 +74,20 @@ export const GUESSED_FLAGS: readonly WordHint[] = [
     "consume",
   ],
   ["--file --input", "pass the file on standard input", "produce"],
+  [
+    "--attempts --backoff",
+    "pass it to queue.add() or queue.work() in your program; this command has no such option",
+    "job add",
+  ],
+  ["--name", "put the name into --data, or use one queue for each kind of job", "job add"],
+  ["--repeat --every --cron", "use proglog produce TOPIC with --cron", "job add"],
+  ["--lifo", "to run a job before others, use --priority high", "job add"],
+  [
+    "--removeOnComplete --removeOnFail --remove-on-complete --remove-on-fail",
+    "jobs stay as long as their records: see proglog topic set --retention",
+    "job add",
+  ],
+  ["--all", "use proglog group redrive GROUP, or proglog group retry GROUP --all", "job retry"],
   ["--dead --dlq --failed", "use --state dead", "job list"],
   ["--dead --dlq --failed", "use proglog group redrive GROUP for dead letters", "group"],
   ["--port -p", "use --rpc-port, --http-port or --kafka-port", "agent,dev"],
@@ -78,7 +107,7 @@ const SYNONYMS: readonly (readonly string[])[] = [
   "redrive requeue",
   "pause stop suspend",
   "resume unpause start",
-  "--address --host --port --server --servers --url --addr --endpoint",
+  "--address --host --port --server --servers --url --redis --addr --endpoint",
   "--topic --queue --stream",
   "--group --consumer --consumer-group",
   "--value --message --data --body --payload",
@@ -98,13 +127,20 @@ function synonymsOf(word: string): string[] {
   return [word, ...SYNONYMS.filter((line) => line.includes(word)).flat()];
 }
 
-/** The hint for a word that is no subcommand of `command`, which `path` names. All commands must be loaded. */
+/**
+ * The hint for a word that is no subcommand of `command`, which `path` names. `next` is the argument after it. All
+ * commands must be loaded.
+ */
 export function guessedCommandHint(
   word: string,
   command: Command,
   path: string,
+  next = "",
 ): string | undefined {
-  const listed = wordHint(GUESSED_COMMANDS, word, path);
+  const ofQueue = GUESSED_COMMANDS.filter(([, , commands]) => commands?.includes("queue"));
+  const listed =
+    (/^queues?$/.test(word) ? wordHint(ofQueue, next, "queue") : undefined) ??
+    wordHint(GUESSED_COMMANDS, word, path);
   if (listed !== undefined) return listed;
   const program = command.parent ?? command;
   const named = (parent: Command): string | undefined =>
@@ -116,6 +152,10 @@ export function guessedCommandHint(
   const others = program.commands
     .filter((parent) => parent.commands.some((each) => each.name() === word))
     .map((parent) => `proglog ${parent.name()} ${word}`);
+  const swapped = command.commands.find((each) => each.name() === next);
+  if (others.length === 0 && swapped !== undefined && swapped.registeredArguments.length > 0) {
+    return `put the name last, as in ${["proglog", path, next, word].filter(Boolean).join(" ")}`;
+  }
   // A verb of several commands, such as delete, would act on something else than what the user has named.
   if (others.length === 0 || (others.length > 1 && command !== program)) return undefined;
   return `did you mean ${others.join(" or ")}?`;

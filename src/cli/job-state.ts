@@ -65,7 +65,14 @@ export function withJob(command: Command): Command {
     .hook("preAction", () => {
       const { jobId, offset, receipt, all } = command.opts<JobOptions>();
       if ((jobId ?? offset ?? receipt ?? all) === undefined) {
-        command.error("error: name the job with --job-id, --offset or --receipt");
+        const hasAll = command.options.some(({ long }) => long === "--all");
+        const [group] = command.args;
+        const advice = [
+          "name the job with --job-id, --offset or --receipt",
+          ...(hasAll ? ["for all jobs, use --all"] : []),
+          ...(group === undefined ? [] : [`if ${group} is not the group, use --job-id ${group}`]),
+        ];
+        command.error(`error: ${advice.join("; ")}`);
       }
     });
 }

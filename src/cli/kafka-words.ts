@@ -4,6 +4,7 @@ import type { WordHint } from "./word-hint.ts";
 
 const ACLS = "ACLs are defined in a file: see proglog agent --acl-policy-file";
 const SERVERS = "agent,dev";
+const CLIENTS = "produce,consume,topic,group,job,schema,transaction,cluster,servers,clients";
 
 export const KAFKA_FLAGS: readonly WordHint[] = [
   ["--override", "pass each setting as its own flag, or use --config-file", SERVERS],
@@ -25,6 +26,21 @@ export const KAFKA_FLAGS: readonly WordHint[] = [
   [
     "--command-config --consumer.config --producer.config -F",
     "use --tls-ca-file, --tls-cert-file, --tls-key-file, --username and --password-file",
+  ],
+  [
+    "bootstrap.servers metadata.broker.list",
+    "use --address with the gRPC port (8400 by default)",
+    CLIENTS,
+  ],
+  [
+    "--tls --tls-enabled --tls-truststore tls.enabled tls.ca security.protocol ssl.ca.location",
+    "use --tls-ca-file, which enables TLS",
+    CLIENTS,
+  ],
+  [
+    "--user --password --sasl-mechanism sasl.username sasl.password",
+    "use --username, with --password-file or PROGLOG_PASSWORD",
+    CLIENTS,
   ],
   [
     "--timeout-ms",
@@ -56,6 +72,16 @@ export const KAFKA_FLAGS: readonly WordHint[] = [
     "use --group for group.id, and --from for auto.offset.reset",
     "consume",
   ],
+  [
+    "-q -u",
+    "not needed, because consume prints only records, and prints them immediately",
+    "consume",
+  ],
+  [
+    "-D",
+    "each record is one line; for values with line breaks, use --format json",
+    "consume,produce",
+  ],
   ["--isolation-level", "not needed, because consume reads only committed records", "consume"],
   [
     "--include --whitelist --topics",
@@ -68,6 +94,8 @@ export const KAFKA_FLAGS: readonly WordHint[] = [
     "use --key-separator to parse keys, or --format json for keys and headers",
     "produce",
   ],
+  ["-l", "pass the file on standard input", "produce"],
+  ["-Z --tombstone", "use --delete with --key", "produce"],
   ["--compression-codec --compression-type", "use --compression", "produce"],
   [
     "--request-required-acks --acks --sync",
@@ -97,6 +125,11 @@ export const KAFKA_FLAGS: readonly WordHint[] = [
   ],
   ["--config --add-config --topic-config -c", "use --set NAME=VALUE, once per setting", "topic"],
   ["--delete-config", "use --set NAME= with an empty value", "topic"],
+  [
+    "--print-partitions --print-configs --print-all",
+    "not needed, because describe shows the partitions and the settings",
+    "topic describe",
+  ],
   ["--num-partitions", "use --partitions", "topic"],
   ["--retention-ms", "use --retention with a unit, such as 7d", "topic"],
   ["--replication-factor --replica-assignment --replicas -r", REPLICATION_HINT, "topic"],
@@ -116,6 +149,7 @@ export const KAFKA_FLAGS: readonly WordHint[] = [
     "topic",
   ],
 
+  ["--topic -t", "not needed, because describe shows all topics of the group", "group describe"],
   ["--list --all-groups", "use proglog group list", "group"],
   [
     "--describe --members --offsets --state --verbose",
@@ -167,12 +201,21 @@ export const KAFKA_FLAGS: readonly WordHint[] = [
   ["-C", "use proglog consume"],
   ["-P", "use proglog produce"],
   ["-L", "use proglog topic list or proglog servers"],
+  ["-Q", "use proglog topic describe NAME"],
+  ["-G", "use proglog consume TOPIC --group GROUP"],
+  ["-X", "each setting has its own flag, such as --address, --tls-ca-file and --username"],
 ];
 
-/** Kafka's tools, such as `topics` for `kafka-topics.sh`, and their actions, such as `reset-offsets`. */
+/** Kafka's tools, such as `topics` for `kafka-topics.sh`, rpk's commands, and their actions, such as `reset-offsets`. */
 export const KAFKA_COMMANDS: readonly WordHint[] = [
   ["alter alter-config add-partitions", "use proglog topic set", "topic"],
   ["reset-offsets seek", "use proglog group reset", "group"],
+  ["offset-delete", "use proglog group delete GROUP --topic TOPIC", "group"],
+  ["trim-prefix trim", "use proglog cluster delete-before OFFSET --topic TOPIC", "topic"],
+  ["metadata logdirs", "use proglog cluster status"],
+  ["registry", "use proglog schema"],
+  ["security user", `use proglog kafka-user to add a user; ${ACLS}`],
+  ["container", "to start a local server, use proglog dev"],
   ["find-hanging describe", "use proglog transaction list", "transaction"],
   ["topics", "use proglog topic"],
   ["configs", "use proglog topic set or proglog topic describe"],

@@ -9,6 +9,7 @@ import { addClientOptions, addressOf, connectOptionsOf } from "./client-options.
 import type { ClientOptions } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import type { Context, Run, Work } from "./run.ts";
+import { withSwappedName } from "./swapped-names.ts";
 
 const DURATION = "a number followed by ms, s, m, h, d or w, like 90m";
 
@@ -49,8 +50,12 @@ export function subcommandsOf<Options extends ClientOptions>(
         await using cluster = clientOf(context, options);
         const ask = (...[name, request, call]: Parameters<Ask>): ReturnType<Ask> =>
           cluster.ask(name, request, { signal: context.signal, ...call });
-        const exitCode = await work({ ...context, ask }, options, ...command.args);
-        return typeof exitCode === "number" ? exitCode : undefined;
+        try {
+          const exitCode = await work({ ...context, ask }, options, ...command.args);
+          return typeof exitCode === "number" ? exitCode : undefined;
+        } catch (caught) {
+          throw await withSwappedName(caught, ask);
+        }
       }),
     );
   };

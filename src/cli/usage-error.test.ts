@@ -50,7 +50,7 @@ test("hints name only settings, flags and commands that exist", async () => {
   const { stdout } = await runCli(["completion", "bash"]);
   const hints = [KAFKA_FLAGS, KAFKA_COMMANDS, GUESSED_COMMANDS, GUESSED_FLAGS];
   for (const [, hint] of hints.flat()) {
-    for (const word of hint.match(/--[a-z-]+|proglog [a-z]+/g) ?? []) {
+    for (const word of hint.match(/--[a-z-]+|proglog [a-z][a-z-]+/g) ?? []) {
       assert.match(stdout, new RegExp(`${word}(?![a-z-])`));
     }
   }

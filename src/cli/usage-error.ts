@@ -1,20 +1,16 @@
 /** Formats Commander's errors about the command line, and adds hints for new users and users of Kafka's tools. */
 import type { Command } from "commander";
 import {
-  describeValue,
   findKafkaSetting,
   invisibleProblem,
   printable,
   serverSettingHint,
   withoutTokens,
 } from "#base";
+import { argumentAdvice, SERVER_COMMANDS } from "./argument-hints.ts";
 import { guessedCommandHint, guessedFlagHint } from "./guessed-words.ts";
 import { KAFKA_COMMANDS, KAFKA_FLAGS } from "./kafka-words.ts";
 import { wordHint } from "./word-hint.ts";
-
-const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
-/** An extra argument of these commands is not printed, because it may be a key or a password. */
-const COMMANDS_WITH_SECRETS: readonly string[] = [...SERVER_COMMANDS, "kafka-user", "certs"];
 
 /**
  * Suggests `proglog agent` if the command line starts with a server flag. The server in _Distributed Services with Go_
@@ -50,8 +46,8 @@ export function usageError(
   const advice =
     invisibleHint(sentence) ??
     agentHint ??
-    extraArgumentHint(sentence, program) ??
-    negativeOffsetHint(sentence, program) ??
+    earlyOptionHint(program, args) ??
+    argumentAdvice(sentence, program) ??
     (hints.has(unknown) ? undefined : suggestion);
   if (advice !== undefined) lines.push(advice);
   for (const [word, hint] of hints) lines.push(`(${word}: ${hint})`);
@@ -64,41 +60,11 @@ function invisibleHint(sentence: string): string | undefined {
   return problem && `(The argument ${problem})`;
 }
 
-/** Returns a hint that quotes the first unexpected argument. Commander's error gives only the number of arguments. */
-function extraArgumentHint(sentence: string, program: Command): string | undefined {
-  const [name = ""] = program.args;
-  if (!sentence.startsWith("proglog: too many arguments")) return undefined;
-  if (SERVER_COMMANDS.includes(name)) {
-    return "(Settings are flags, such as --data-dir DIRECTORY or --config-file FILE)";
-  }
-  if (COMMANDS_WITH_SECRETS.includes(name)) return undefined;
-  const command = invokedCommand(program);
-  const extra = command.args[command.registeredArguments.length];
-  if (extra === undefined) return undefined;
-  let advice = "";
-  if (name === "produce") {
-    advice =
-      command.getOptionValueSource("value") === "cli"
-        ? ': quote a value that contains spaces, as in --value "a book"'
-        : ": to append it as a record, use --value";
-  }
-  // In kcat, -f takes a format string.
-  if (name === "consume" && command.getOptionValue("follow") === true && extra.includes("%")) {
-    advice = ": -f means --follow; to choose the output, use --format, as in --format json";
-  }
-  return `(Unexpected argument ${describeValue(withoutTokens(extra).replace(/=.*/s, "=…"))}${advice})`;
-}
-
-function invokedCommand(command: Command): Command {
-  const subcommand = command.commands.find((each) => each.name() === command.args[0]);
-  return subcommand === undefined ? command : invokedCommand(subcommand);
-}
-
-/** Suggests `--last` if `--from` is negative, which is how kcat users ask for the last records. */
-function negativeOffsetHint(sentence: string, program: Command): string | undefined {
-  const count = /^proglog: option '--from <position>' argument '-(\d+)'/.exec(sentence)?.[1];
-  if (count === undefined || program.args[0] !== "consume") return undefined;
-  return `(To count back from the end, use --last ${count})`;
+/** Other tools accept connection options before the command. */
+function earlyOptionHint(program: Command, args: readonly string[]): string | undefined {
+  const hasCommand = program.commands.some((each) => args.includes(each.name()));
+  if (!hasCommand || args[0]?.startsWith("-") !== true) return undefined;
+  return "(Put options after the command, as in proglog topic list --json)";
 }
 
 /**
@@ -127,11 +93,14 @@ function wordHints(program: Command, args: readonly string[]): Map<string, strin
     } else {
       const isCommand = at === path.length && command.commands.length > 0 && !arg.startsWith("-");
       const name = path.join(" ");
+      // A short flag can have its value attached, as in kcat's -oend.
+      const flag = /^-[a-zA-Z]/.exec(word)?.[0] ?? word;
+      if (command.options.some(({ short }) => short === flag)) continue;
       const hint = isCommand
         ? (wordHint(KAFKA_COMMANDS, word.replace(/^kafka-|\.sh$/g, ""), name) ??
-          guessedCommandHint(word, command, name))
-        : (argumentHint(word, name) ?? guessedFlagHint(word, command, name));
-      if (hint !== undefined) hints.set(word, hint);
+          guessedCommandHint(word, command, name, args[at + 1]))
+        : (argumentHint(flag, name) ?? guessedFlagHint(flag, command, name));
+      if (hint !== undefined) hints.set(flag, hint);
     }
   }
   return hints;

@@ -18,6 +18,8 @@ export interface ConnectFacts {
   readonly hasCertificate?: boolean;
 }
 
+export const USE_RPC_PORT = "use the RPC port, 8400 by default";
+
 /**
  * Maps error texts of grpc-js, Node and OpenSSL to a cause. `$1` and the like are groups of the
  * pattern.
@@ -65,12 +67,12 @@ const CAUSES: readonly (readonly [pattern: RegExp, text: string, tls?: TlsProble
   ],
   [
     /alert no application protocol/,
-    "it does not use gRPC: perhaps this is the HTTP port",
+    `it does not use gRPC: perhaps this is the HTTP port (${USE_RPC_PORT})`,
     "protocol",
   ],
   [
     /^Protocol error$/,
-    "it does not use gRPC: perhaps this is the gossip port, or it belongs to another program",
+    `it does not use gRPC: perhaps this is the gossip port, or it belongs to another program (${USE_RPC_PORT})`,
   ],
 ];
 /**
@@ -115,7 +117,7 @@ export function connectProblem(
   if (text === "") return { text: "the connection failed" };
   if (TIME.test(line) && HUNG_UP.test(text)) {
     const hint = isPlaintext
-      ? ": perhaps it requires TLS, this is the HTTP or Kafka port, or the server has reached its connection limit"
+      ? `: perhaps it requires TLS, this is the HTTP or Kafka port (${USE_RPC_PORT}), or the server has reached its connection limit`
       : hasCertificate
         ? " after the TLS handshake: perhaps it does not accept the client certificate"
         : "";

@@ -48,6 +48,7 @@ import {
   tokenCredentials,
   withAuthorization,
 } from "./credentials.ts";
+import { USE_RPC_PORT } from "./connect-problem.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
 import { RACK_OPTION } from "./local-rack.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
@@ -443,7 +444,7 @@ export class Connection {
     const received = fromServiceError(caught);
     const error = token?.failed(received) ?? received;
     if (error.code === "UNKNOWN_METHOD") {
-      const message = `${error.message}: it may be running an earlier version of proglog`;
+      const message = `${error.message}: it may be running an earlier version of proglog, or this is its health port (${USE_RPC_PORT})`;
       return new ProglogError(error.code, message, { cause: caught, details: error.details });
     }
     const neverBegan = NEVER_BEGAN.test(error.message);
