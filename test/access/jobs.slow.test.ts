@@ -52,6 +52,10 @@ test("cancelling, retrying and listing jobs", async (t) => {
   for (const route of [STATE, `${LIST}cancelled`, `${LIST}dead&limit=1001`]) {
     assert.equal((await root.http(route)).status, 400);
   }
+  assert.match(
+    JSON.stringify(await root.http(`${LIST}delayed`)),
+    /one of waiting, active, retrying, dead, finished, not .*use state=waiting with only=delayed/,
+  );
   const { leases } = JSON.parse(await ok(WORK, { max_leases: 6, wait_ms: 20_000 })) as {
     leases: { lease: string }[];
   };

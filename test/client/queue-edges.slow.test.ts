@@ -257,6 +257,14 @@ test("failOnError reports a fatal error that the application only logs, but not 
   await assert.rejects(server.idle(), /"mail" was deleted/);
 });
 
+test("the warning of a paused queue names queue.resume()", async () => {
+  await using server = await startTestServer();
+  const queue = await server.client().queue("mail");
+  await queue.pause();
+  const error = await new Promise((onError) => queue.work(() => undefined, { onError }));
+  assert.match(String(error), /the queue "mail" is paused: resume it with queue\.resume\(\)$/);
+});
+
 test("onError, warnings and stored errors name the job, also after a redrive", async (t) => {
   await using server = await startTestServer();
   const warnings = warningsIn(t);

@@ -25,3 +25,4 @@ export * from "./json.ts";
 export * from "./messages.ts";
 export type * from "./shape.ts";
 export * from "./table.ts";
+export { listedStateOf } from "./job-requests.ts";

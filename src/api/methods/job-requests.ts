@@ -1,10 +1,10 @@
 /** Checks the requests about jobs. Each function throws `INVALID_ARGUMENT`. */
-import { cancellableStateOf, checkConsumerName, invalid } from "#base";
-import type { CancelJobsRequest, GetJobCountsRequest } from "#base";
+import { cancellableStateOf, checkConsumerName, describeValue, invalid } from "#base";
+import type { CancelJobsRequest, GetJobCountsRequest, JobState } from "#base";
 import type { GetJobStateRequest, JobPosition, ListJobsRequest, WaitForJobsRequest } from "#base";
 import { waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
 
-const LISTED_STATES: readonly string[] = ["waiting", "active", "retrying", "dead", "finished"];
+const LISTED_STATES: readonly JobState[] = ["waiting", "active", "retrying", "dead", "finished"];
 const LISTED_JOBS_MAX = 1_000;
 const SEARCH_CHARS_MAX = 1_024;
 
@@ -30,9 +30,7 @@ export function withValidJobs(request: WaitForJobsRequest): WaitForJobsRequest {
 export function withValidJobQuery(request: ListJobsRequest): ListJobsRequest {
   const { group, state, only, limit = 0, search = "" } = request;
   checkConsumerName(group);
-  if (!LISTED_STATES.includes(state)) {
-    throw invalid(`"state" must be one of ${LISTED_STATES.join(", ")}`);
-  }
+  listedStateOf(state);
   if (only !== undefined && (state !== "waiting" || (only !== "delayed" && only !== "queued"))) {
     throw invalid('"only" must be delayed or queued, and needs the state waiting');
   }
@@ -43,6 +41,16 @@ export function withValidJobQuery(request: ListJobsRequest): ListJobsRequest {
     throw invalid(`"search" must have at most ${SEARCH_CHARS_MAX} characters`);
   }
   return request;
+}
+
+export function listedStateOf(given: unknown): JobState {
+  const state = LISTED_STATES.find((each) => each === given);
+  if (state !== undefined) return state;
+  const advice =
+    given === "delayed" || given === "queued" ? `: use state=waiting with only=${given}` : "";
+  throw invalid(
+    `"state" must be one of ${LISTED_STATES.join(", ")}, not ${describeValue(given)}${advice}`,
+  );
 }
 
 export function withCancellableState(request: CancelJobsRequest): CancelJobsRequest {

@@ -2,7 +2,14 @@
 import { asObject, parseJson, rejectUnknownFields } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import { checkTopicName, invalid } from "#base";
-import { checkedRequest, httpFieldsOf, METHODS, responseToJson, topicFieldOf } from "#api/methods";
+import {
+  checkedRequest,
+  httpFieldsOf,
+  listedStateOf,
+  METHODS,
+  responseToJson,
+  topicFieldOf,
+} from "#api/methods";
 import type {
   ControlMethodName,
   ControlRequest,
@@ -100,6 +107,8 @@ async function readRequest(
   } else {
     given = parametersOf(fields, exchange, topicField !== undefined);
   }
+  // The reader's error would offer all states of the enum, including those that cannot be listed.
+  if (name === "ListJobs") listedStateOf(given["state"]);
   return Object.assign(request, new BodyReader(RULES).fields(fields, given));
 }
 

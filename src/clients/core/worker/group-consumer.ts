@@ -178,6 +178,7 @@ export class GroupConsumer implements Consumer {
       rules === undefined
         ? `the consumer "${group}" of "${topic}"`
         : `a worker of the queue "${topic}"`;
+    const pausedMessage = rules && `the queue "${topic}" is paused: resume it with queue.resume()`;
     if (this.#started !== undefined) {
       throw rejected(
         `${subject} is already running: call consumer() again to start another worker`,
@@ -204,7 +205,7 @@ export class GroupConsumer implements Consumer {
         rules,
         ...handler,
       },
-      new Problems(ports, subject, onError),
+      new Problems(ports, subject, onError, pausedMessage),
     );
     const unsubscribe = onAbort(closeSignal, () => void this.close());
     const release = ports.started?.(this);

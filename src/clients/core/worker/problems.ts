@@ -18,13 +18,21 @@ export class Problems {
   readonly #ports: WorkerPorts;
   readonly #subject: string;
   readonly #listener: ConsumerErrorListener | undefined;
+  readonly #pausedMessage: string | undefined;
   #intervalEndMs = -Infinity;
   /** The number of per-record warnings in the current rate-limiting interval, including suppressed warnings. */
   #count = 0;
   /** Maps each reason why the group is blocked (`GroupWait.reason`) to the time when the server last reported it. */
   readonly #waitsSeenMs = new Map<string, number>();
 
-  constructor(ports: WorkerPorts, subject: string, listener: ConsumerErrorListener | undefined) {
+  /** `pausedMessage` replaces the server's text, which cannot know that the group belongs to a queue. */
+  constructor(
+    ports: WorkerPorts,
+    subject: string,
+    listener: ConsumerErrorListener | undefined,
+    pausedMessage?: string,
+  ) {
+    this.#pausedMessage = pausedMessage;
     this.#ports = ports;
     this.#subject = subject;
     this.#listener = listener;
@@ -64,8 +72,9 @@ export class Problems {
       // the cluster is unavailable.
       if (isNews) {
         const code = reason === NO_ROOM ? "RESOURCE_EXHAUSTED" : "UNAVAILABLE";
+        const text = reason === "paused" ? (this.#pausedMessage ?? message) : message;
         this.reportWorkerError(
-          new ProglogError(code, message, { details: { reason, ...NOT_RETRYABLE } }),
+          new ProglogError(code, text, { details: { reason, ...NOT_RETRYABLE } }),
         );
       }
     }
