@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { idleFenceMs, reclaimWaitMs } from "../../src/storage/log/limits.ts";
+import { idleFenceDelayMs, idleFenceMs, reclaimWaitMs } from "../../src/storage/log/limits.ts";
 import { checkVerify } from "./checks.ts";
 import type { Driver, Operation } from "./driver.ts";
 import { readConcurrently } from "./reads.ts";
@@ -32,6 +32,8 @@ export function scrub({ machine, log }: Driver): Promise<void> {
 export async function rest({ machine }: Driver): Promise<void> {
   // The appender sets the timer a few microtasks after it has acknowledged the last entry.
   await nextTurn();
+  // With this much time gone, that timer writes the fence too, and no other timer has to fire.
+  machine.clock.skip(idleFenceDelayMs);
   machine.clock.fireNext(idleFenceMs);
   await nextTurn();
 }

@@ -72,7 +72,7 @@ test("small groups in a row overwrite zeros, which are no part of the log's size
 describe("the zeros are cut durably, and their descriptor is closed", () => {
   const ends: Record<string, (state: Busy) => Promise<unknown>> = {
     "when the log is idle": ({ clock }) => {
-      clock.advance(limits.idleFenceMs);
+      clock.advance(limits.idleFenceDelayMs);
       return nextTurn();
     },
     "at a stop": ({ log }) => log.close(),

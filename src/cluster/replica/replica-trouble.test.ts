@@ -42,7 +42,7 @@ test("when the log fails, pending appends have an unknown outcome, and others ar
 test("a log that failed while idle fails the next append", async () => {
   const { log, disk, logClock, replica } = await startFixture();
   disk.holds = "sync";
-  logClock.advance(logLimits.idleFenceMs);
+  logClock.advance(logLimits.idleFenceDelayMs);
   await disk.held();
   disk.fail("EIO");
   await afterTurn();

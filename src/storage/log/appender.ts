@@ -61,6 +61,11 @@ export interface AppenderDeps {
  * appender queues a snapshot of the log state (`Roll`) behind the pending entries. Once those entries
  * are durable, the appender creates the next segment from that snapshot.
  *
+ * No fence covers the last group before a pause, so the appender then saves the synced mark. That takes one fsync, and
+ * unlike a fence, the mark cannot share a damaged sector with the group. Only after a longer pause does the appender
+ * truncate its preallocated zeros and write a fence, because a log with a few appends per second would otherwise do
+ * that for each of them.
+ *
  * Invariants: writes never overlap; a group is written only after the previous one was fsynced
  * (unless fsync is relaxed); `written` never exceeds the content of the file; after a failure,
  * nothing is acknowledged.
@@ -99,12 +104,13 @@ export class Appender {
   #exclusiveEnded: Promise<void> | undefined;
   #isTruncating = false;
   #failure: ProglogError | undefined;
-  #fenceWanted = false;
-  /** Whether entries were written after the last fence. */
-  #unfenced = false;
-  #cancelFence: (() => void) | undefined;
-  #fenceDelayMs: number;
-  #markedAt: number;
+  /** The idle work that is due once the queue is empty. A fence includes the mark. */
+  #idleWork: "mark" | "fence" | undefined;
+  #cancelIdleWork: (() => void) | undefined;
+  /** When the idle fence is due. Undefined if no entries were written after the last fence. */
+  #fenceAtMs: number | undefined;
+  /** When the first write that the synced mark does not cover began. Undefined if there is none. */
+  #unmarkedSinceMs: number | undefined;
 
   constructor(deps: AppenderDeps) {
     this.#options = deps.options;
@@ -122,10 +128,8 @@ export class Appender {
     this.#appended = this.#written = this.#durable = deps.end;
     this.#commitIndex = deps.commitIndex;
     this.#file = deps.file;
-    this.#fenceDelayMs = deps.options.idleFenceMs;
     this.#plannedFirstIndex = deps.segments.active.firstIndex;
     this.#plannedBytes = deps.segments.active.sizeBytes;
-    this.#markedAt = deps.options.clock.monotonic();
   }
 
   get control(): Control {
@@ -214,7 +218,7 @@ export class Appender {
     this.#exclusive = true;
     let onEnded = (): void => undefined;
     this.#exclusiveEnded = new Promise((resolve) => (onEnded = resolve));
-    this.#cancelFence?.();
+    this.#cancelIdleWork?.();
     const endExpediting = this.#options.disk.expedite?.();
     try {
       await this.#cutZeros().catch((error: unknown) => {
@@ -225,7 +229,7 @@ export class Appender {
       this.#exclusive = false;
       endExpediting?.();
       onEnded();
-      this.#scheduleFence();
+      this.#scheduleIdleWork();
     }
   }
 
@@ -277,7 +281,7 @@ export class Appender {
 
   /** Waits for any running truncation, writes all queued entries and a final fence, then closes the file. */
   async close(): Promise<void> {
-    this.#cancelFence?.();
+    this.#cancelIdleWork?.();
     // Repeat until no work is left. As soon as a running truncation finishes, its caller may append more entries or
     // start another truncation.
     let fenced: Cursor;
@@ -288,12 +292,12 @@ export class Appender {
       // With relaxed fsync, the last entries are fsynced only when the final fence is written. Save the position that
       // this fence covers, so that the loop can detect later writes and add another fence for them.
       fenced = this.#written;
-      if (this.#failure === undefined && this.#unfenced && !this.#exclusive) {
-        this.#fenceWanted = true;
+      if (this.#failure === undefined && this.#fenceAtMs !== undefined && !this.#exclusive) {
+        this.#idleWork = "fence";
         await this.#settle();
       }
     } while (this.#exclusive || (!this.#failure && (!isIdle() || fenced !== this.#written)));
-    this.#cancelFence?.();
+    this.#cancelIdleWork?.();
     this.#failure ??= new ProglogError("CLOSED", "the log is closed");
     await this.#zeros.forget();
     await this.#file.close();
@@ -342,17 +346,17 @@ export class Appender {
   }
 
   #hasWork(): boolean {
-    return this.#queue.length > 0 || this.#fenceWanted;
+    return this.#queue.length > 0 || this.#idleWork !== undefined;
   }
 
   async #run(): Promise<void> {
-    this.#cancelFence?.();
+    this.#cancelIdleWork?.();
     // Defer the first write, so that entries appended in the same tick share one write and one fsync.
     await Promise.resolve();
     try {
       while (this.#failure === undefined && this.#hasWork()) {
         const next = this.#queue.peek();
-        if (next === undefined) await this.#writeIdleFence();
+        if (next === undefined) await this.#doIdleWork();
         else if ("roll" in next) await this.#roll(next);
         else await this.#writeGroup(this.#takeGroup());
         this.#resolveWaiters();
@@ -360,7 +364,7 @@ export class Appender {
     } catch (error) {
       await this.#failedWrite(error);
     }
-    this.#scheduleFence();
+    this.#scheduleIdleWork();
   }
 
   #takeGroup(): Entry[] {
@@ -378,6 +382,7 @@ export class Appender {
   }
 
   async #writeGroup(group: readonly Entry[]): Promise<void> {
+    this.#unmarkedSinceMs ??= this.#options.clock.monotonic();
     await this.#clearClean();
     const { active } = this.#segments;
     const start = active.sizeBytes;
@@ -424,7 +429,9 @@ export class Appender {
     active.grow(sizeBytes, end);
     this.#written = end;
     if (this.#options.fsync) this.#durable = end;
-    this.#unfenced = true;
+    // With relaxed fsync, the mark is not durable, so it cannot stand in for the fence.
+    const fenceDelayMs = this.#options.fsync ? limits.idleFenceDelayMs : 0;
+    this.#fenceAtMs = this.#options.clock.monotonic() + fenceDelayMs;
     this.#plannedBytes += FENCE_BYTES;
   }
 
@@ -440,9 +447,14 @@ export class Appender {
     return writeFence(buffer, 0, fence, salt);
   }
 
+  async #doIdleWork(): Promise<void> {
+    const work = this.#idleWork;
+    this.#idleWork = undefined;
+    if (work === "fence" && this.#fenceAtMs !== undefined) await this.#writeIdleFence();
+    if (this.#unmarkedSinceMs !== undefined) await this.#saveMark();
+  }
+
   async #writeIdleFence(): Promise<void> {
-    this.#fenceWanted = false;
-    if (!this.#unfenced) return;
     const { active } = this.#segments;
     if (!this.#options.fsync) await this.#syncRelaxed();
     this.#zeros.rest();
@@ -453,16 +465,14 @@ export class Appender {
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       await this.#file.truncate(active.sizeBytes);
-      this.#fenceDelayMs = limits.freeBytesCheckIntervalMs;
+      this.#fenceAtMs = this.#options.clock.monotonic() + limits.freeBytesCheckIntervalMs;
       return;
     }
-    this.#fenceDelayMs = this.#options.idleFenceMs;
     await this.#sync();
     this.#options.observer.count("log_written_bytes_total", end);
     active.grow(active.sizeBytes + end, active.end);
     this.#plannedBytes += FENCE_BYTES;
-    this.#unfenced = false;
-    await this.#saveMark();
+    this.#fenceAtMs = undefined;
   }
 
   async #syncRelaxed(): Promise<void> {
@@ -482,10 +492,16 @@ export class Appender {
     observer.measure("log_fsync_duration_seconds", (clock.monotonic() - startedAt) / 1_000);
   }
 
-  #scheduleFence(): void {
-    if (this.#failure !== undefined || !this.#unfenced || this.#exclusive) return;
-    this.#cancelFence = this.#options.clock.after(this.#fenceDelayMs, () => {
-      this.#fenceWanted = true;
+  #scheduleIdleWork(): void {
+    const { clock, idleFenceMs } = this.#options;
+    const fenceAtMs = this.#fenceAtMs;
+    if (this.#failure !== undefined || fenceAtMs === undefined || this.#exclusive) return;
+    const isMarked = this.#unmarkedSinceMs === undefined;
+    const delayMs = isMarked
+      ? Math.max(idleFenceMs, Math.ceil(fenceAtMs - clock.monotonic()))
+      : idleFenceMs;
+    this.#cancelIdleWork = clock.after(delayMs, () => {
+      this.#idleWork = isMarked || clock.monotonic() >= fenceAtMs ? "fence" : "mark";
       this.#runSoon();
     });
   }
@@ -501,13 +517,13 @@ export class Appender {
 
   async #keepMark(): Promise<void> {
     const now = this.#options.clock.monotonic();
-    if (now - this.#markedAt < limits.syncedMarkIntervalMs) return;
+    if (now - (this.#unmarkedSinceMs ?? now) < limits.syncedMarkIntervalMs) return;
     if (!this.#options.fsync) await this.#syncRelaxed();
     await this.#saveMark();
   }
 
   async #saveMark(): Promise<void> {
-    this.#markedAt = this.#options.clock.monotonic();
+    this.#unmarkedSinceMs = undefined;
     await durably(this.#stateFile.saveMark(this.mark));
   }
 

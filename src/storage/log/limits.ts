@@ -66,7 +66,7 @@ export const writeBufferBytesInitial: number = 256 * KiB;
 /**
  * The appender starts to preallocate the active segment with zeros (`zeros-ahead.ts`) after `zerosAfterGroups`
  * consecutive group commits of at most `zerosGroupBytesMax` each. The count restarts when the log is idle for
- * `idleFenceMs`.
+ * `idleFenceDelayMs`.
  */
 export const zerosAfterGroups = 8;
 export const zerosGroupBytesMax: number = 64 * KiB;
@@ -252,11 +252,13 @@ export const copyStepBytes: number = 512 * KiB;
 export const reusedFrameBytesMin: number = 32 * KiB;
 /** The maximum size of a segment's side or index file. Larger files are treated as invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
-/**
- * After this long without an append, the log records that its last write is durable: it writes a fence without entries
- * (an *idle fence*), and updates the synced mark in `raft.state`.
- */
+/** After this long without an append, the log records that its last write is durable, in the synced mark in `raft.state`. */
 export const idleFenceMs = 20;
+/**
+ * After this long without an append, the log also truncates its preallocated zeros, and writes a fence without entries
+ * (an *idle fence*), which stores the commit index. With relaxed fsync, it does that after `idleFenceMs`.
+ */
+export const idleFenceDelayMs = 1_000;
 /** While appends continue, how often the log records its durable position (the synced mark) in `raft.state`. */
 export const syncedMarkIntervalMs = 1_000;
 /** The read rate of the scrub, which verifies sealed segments in the background. */

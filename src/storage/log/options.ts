@@ -71,8 +71,8 @@ export interface LogOptions {
    */
   readonly tailCacheBytesMax?: number;
   /**
-   * After this long without an append, the log records how much of it is durable: it writes a fence to the segment, and
-   * updates the synced mark in `raft.state`.
+   * After this long without an append, the log records how much of it is durable: it updates the synced mark in
+   * `raft.state`. A fence in the segment follows once the pause has lasted a second.
    * @defaultValue 20
    */
   readonly idleFenceMs?: number;

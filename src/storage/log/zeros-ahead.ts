@@ -20,7 +20,7 @@ export interface ZerosAheadDeps {
  *
  * Invariants:
  * - Zeros are written only after the last frame, and do not count towards the segment's size.
- * - The appender truncates them before it goes idle, seals a segment or truncates the log.
+ * - The appender truncates them before it writes an idle fence, seals a segment or truncates the log.
  */
 export class ZerosAhead {
   readonly #deps: ZerosAheadDeps;

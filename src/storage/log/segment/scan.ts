@@ -61,7 +61,13 @@ export interface ScanOptions {
   readonly position: number;
   readonly cursor: Cursor;
   /** The last entry that is known to have been durable in this segment. The scan must reach it. */
-  readonly durable?: { readonly index: number; readonly term: number; readonly nextOffset: number };
+  readonly durable?: {
+    readonly index: number;
+    readonly term: number;
+    readonly nextOffset: number;
+    /** The size of the segment when this entry was its last. */
+    readonly segmentBytes?: number;
+  };
   /**
    * Called for each valid entry in order. Return `true` to end the scan. The payload points into the read buffer.
    * Entries whose records were removed can be packed into one frame, and then share the same `position`.
@@ -278,7 +284,11 @@ class Scan {
     if (await this.#skipDamagedFence()) return true;
     if (await this.#resynchronise()) return true;
     const { durable, sizeBytes } = this.#options;
-    return durable !== undefined && this.#narrowDamage(durable, sizeBytes);
+    if (durable === undefined) return false;
+    // Preallocated zeros or a torn write can follow the durable entries.
+    const { segmentBytes = sizeBytes } = durable;
+    if (segmentBytes < sizeBytes && (await this.#loseOneFrame(durable, segmentBytes))) return true;
+    return this.#narrowDamage(durable, sizeBytes);
   }
 
   /** Tries to keep some of the frames between the invalid one and `endPosition`, where the entry `last` ends. */

@@ -1,0 +1,202 @@
+/** In a short pause, the log saves only its synced mark. The zeros stay, and no fence follows the last group. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { FaultDisk } from "../../sim/disk/index.ts";
+import { seededRandom } from "../../src/base/index.ts";
+import { FENCE_BYTES, type Log } from "../../src/storage/log/index.ts";
+import * as limits from "../../src/storage/log/limits.ts";
+import { CRASHES } from "./crash-points.ts";
+import { ONE_SEGMENT, readEach, SEGMENT } from "./damage.ts";
+import { ManualClock } from "./manual-clock.ts";
+import { appendBatch, openOn, prepare } from "./workload.ts";
+
+const PATH = `${SEGMENT}.log`;
+const GROUPS_FOR_ZEROS = limits.zerosAfterGroups + 2;
+
+class PausingLog {
+  readonly disk = new FaultDisk({ random: seededRandom(1) });
+  readonly clock = new ManualClock();
+  readonly acknowledged: string[] = [];
+  log!: Log;
+
+  /** Each group is followed by a short pause. */
+  static async after(groups: number, fsync = true): Promise<PausingLog> {
+    const rig = new PausingLog();
+    await prepare(rig.disk);
+    rig.log = await openOn(rig.disk, { ...ONE_SEGMENT, clock: rig.clock, fsync });
+    for (let n = 0; n < groups; n++) await rig.appendAndPause();
+    return rig;
+  }
+
+  get zeroBytes(): number {
+    return this.disk.medium.bytes(PATH, "durable").length - this.log.entries.sizeBytes;
+  }
+
+  async append(entries = 1): Promise<void> {
+    const values = Array.from({ length: entries }, (_, at) => `value ${this.log.nextOffset + at}`);
+    for (const value of values) appendBatch(this.log, [value]);
+    await this.log.sync();
+    this.acknowledged.push(...values);
+  }
+
+  async pause(ms: number = limits.idleFenceMs): Promise<void> {
+    // The appender sets its timer a few microtasks after the acknowledgement.
+    await nextTurn();
+    this.clock.advance(ms);
+    await nextTurn();
+  }
+
+  async appendAndPause(entries = 1): Promise<void> {
+    await this.append(entries);
+    await this.pause();
+  }
+
+  /** The calls that `work` causes, each with the extension of its file. */
+  async callsOf(work: () => Promise<unknown>): Promise<string[]> {
+    const { callCount } = this.disk;
+    await work();
+    const calls = this.disk.calls.slice(callCount);
+    return calls.map(({ kind, path }) => `${kind} ${/\.(\w+)/.exec(path)?.[1]}`);
+  }
+}
+
+test("a group and a short pause take one fsync each, and keep using the zeros", async () => {
+  const rig = await PausingLog.after(GROUPS_FOR_ZEROS);
+  for (let n = 0; n < 10; n++) {
+    assert.deepEqual(await rig.callsOf(() => rig.append()), ["durableWrite log", "sync log"]);
+    assert.deepEqual(await rig.callsOf(() => rig.pause()), ["write state", "sync state"]);
+    assert.deepEqual(await rig.callsOf(() => rig.pause(limits.idleFenceDelayMs / 2)), []);
+  }
+});
+
+test("a long pause cuts the zeros, and stores the commit index in a fence", async () => {
+  const rig = await PausingLog.after(GROUPS_FOR_ZEROS);
+  const { log } = rig;
+  const { sizeBytes } = log.entries;
+  log.setCommitIndex(log.lastIndex);
+  await rig.pause(limits.idleFenceDelayMs - limits.idleFenceMs - 1);
+  assert.ok(rig.zeroBytes > 0);
+  await rig.pause(1);
+  assert.deepEqual([rig.zeroBytes, log.entries.sizeBytes], [0, sizeBytes + FENCE_BYTES]);
+  assert.equal((await openOn(rig.disk.clone(), ONE_SEGMENT)).commitIndex, log.lastIndex);
+  assert.deepEqual(await rig.callsOf(() => rig.pause(10 * limits.idleFenceDelayMs)), []);
+});
+
+test("the first append after a long pause does not wait for the mark", async () => {
+  const rig = await PausingLog.after(1);
+  await rig.pause(10 * limits.syncedMarkIntervalMs);
+  assert.deepEqual(await rig.callsOf(() => rig.append()), ["write log", "sync log"]);
+});
+
+test("without pauses, the mark still follows within its interval", async () => {
+  const rig = await PausingLog.after(1);
+  const stepMs = limits.idleFenceMs / 2;
+  const calls = await rig.callsOf(async () => {
+    for (let ms = 0; ms <= limits.syncedMarkIntervalMs; ms += stepMs) {
+      await rig.append();
+      await rig.pause(stepMs);
+    }
+  });
+  assert.equal(calls.filter((call) => call === "sync state").length, 1);
+});
+
+test("with relaxed fsync, a short pause writes the fence", async () => {
+  const { disk, log } = await PausingLog.after(1, false);
+  const next = disk.crash({ keep: "none" });
+  next.medium.flipBit(PATH, 8 * (log.entries.sizeBytes - FENCE_BYTES - 10));
+  assert.deepEqual(await readEach(await openOn(next, ONE_SEGMENT)), [undefined]);
+});
+
+test("a failed fsync of the mark stops the log", async () => {
+  const rig = await PausingLog.after(1);
+  rig.disk.inject({ kind: "sync", path: /raft\.state/ }, { error: "EIO" });
+  await rig.appendAndPause();
+  await assert.rejects(rig.append(), { code: "STORAGE_FAILED" });
+});
+
+for (const [where, groups] of [
+  ["at the end of the file", 1],
+  ["before zeros", GROUPS_FOR_ZEROS],
+] as const) {
+  describe(`after a short pause and a power failure, with the last group ${where}`, () => {
+    /** The last group has three entries, between the positions `start` and `end`. */
+    async function crashed() {
+      const rig = await PausingLog.after(groups);
+      const start = rig.log.entries.sizeBytes;
+      await rig.append(3);
+      const end = rig.log.entries.sizeBytes;
+      await rig.pause();
+      assert.equal(rig.log.entries.sizeBytes, end, "no fence follows");
+      assert.equal(rig.zeroBytes > 0, groups === GROUPS_FOR_ZEROS);
+      return { disk: rig.disk.crash({ keep: "none" }), values: rig.acknowledged, start, end };
+    }
+
+    test("an intact log has no damage", async () => {
+      const { disk, values } = await crashed();
+      const log = await openOn(disk, ONE_SEGMENT);
+      assert.deepEqual([log.repairs.recovery.damage, await readEach(log)], [[], values]);
+    });
+
+    test("a flipped bit is never taken for a torn write", async () => {
+      const { disk, values, start, end } = await crashed();
+      for (let byte = start; byte < end; byte += 5) {
+        const next = disk.clone();
+        next.medium.flipBit(PATH, 8 * byte + (byte % 8));
+        const found = await readEach(await openOn(next, ONE_SEGMENT));
+        assert.deepEqual(
+          found.map((value, at) => value ?? values[at]),
+          values,
+          `byte ${byte}`,
+        );
+      }
+    });
+
+    test("a damaged payload costs only its own entry", async () => {
+      const { disk, values } = await crashed();
+      const position = Buffer.from(disk.medium.bytes(PATH)).indexOf(`value ${groups}`);
+      disk.medium.flipBit(PATH, 8 * position);
+      const expected = values.map((value, at) => (at === groups ? undefined : value));
+      assert.deepEqual(await readEach(await openOn(disk, ONE_SEGMENT)), expected);
+    });
+
+    test("a group that is zeroed or cut off is damage, and its offsets stay taken", async () => {
+      const { disk, values, start, end } = await crashed();
+      const shortened = disk.clone();
+      shortened.medium.resize(PATH, start);
+      disk.medium.overwrite(PATH, start, new Uint8Array(end - start));
+      const expected = values.map((value, at) => (at < groups ? value : undefined));
+      for (const each of [disk, shortened]) {
+        const log = await openOn(each, ONE_SEGMENT);
+        appendBatch(log, ["next"]);
+        await log.sync();
+        const again = await openOn(each.crash({ keep: "none" }), ONE_SEGMENT);
+        assert.deepEqual(await readEach(again), [...expected, "next"]);
+      }
+    });
+  });
+}
+
+test("powered off at every call of a short and a long pause: nothing is lost or damaged", async () => {
+  const work = async (rig: PausingLog): Promise<void> => {
+    await rig.appendAndPause();
+    await rig.appendAndPause();
+    await rig.pause(limits.idleFenceDelayMs);
+    await rig.appendAndPause();
+  };
+  const whole = await PausingLog.after(GROUPS_FOR_ZEROS);
+  const calls = await whole.callsOf(() => work(whole));
+  assert.ok(calls.includes("truncate log"), calls.join());
+  for (let at = 1; at < calls.length; at++) {
+    const rig = await PausingLog.after(GROUPS_FOR_ZEROS);
+    rig.disk.stopAfter(rig.disk.callCount + at);
+    await Promise.race([work(rig), rig.disk.stopped]);
+    const values = [...rig.acknowledged];
+    for (const crash of CRASHES) {
+      const log = await openOn(rig.disk.crash(crash), ONE_SEGMENT);
+      const what = `call ${at}, ${JSON.stringify(crash)}`;
+      assert.deepEqual(log.repairs.recovery.damage, [], what);
+      assert.deepEqual((await readEach(log)).slice(0, values.length), values, what);
+    }
+  }
+});
