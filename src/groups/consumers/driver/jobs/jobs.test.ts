@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { CONSUMERS_TOPIC, encodeBatch } from "#base";
 import type { JobReport, WorkOutcome } from "#base";
+import * as limits from "../limits.ts";
 import { later, send } from "../testing/delays.ts";
 import { CALLER, listAll, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
@@ -113,6 +115,29 @@ test("a wait ends with its job, its time, its signal or its leader", () =>
     await rig.failOver();
     await deposed;
   }));
+
+for (const [title, count, pauseMs] of [
+  ["a wait for few jobs ends with the commit, without a timer", limits.jobChecksPerMs - 1, 0],
+  ["a wait for many jobs is checked after a pause", limits.jobChecksPerMs, 1],
+] as const) {
+  test(title, () =>
+    withRig(async (rig) => {
+      await rig.produce(Array.from({ length: count }, (_, at) => `key ${at}`));
+      const lease = await rig.leaseOne();
+      const jobs = await rig.consumers.jobs();
+      const positions = Array.from({ length: count }, (_, offset) => ({ offset }));
+      let hasEnded = false as boolean;
+      void jobs.waitFor(KEY, positions, 9_000, CALLER).then(() => (hasEnded = true));
+      await rig.pass(0);
+      await rig.report(resultOf(lease));
+      // The clock stands still during these turns, so no timer fires.
+      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      assert.equal(hasEnded, pauseMs === 0);
+      rig.clock.advance(pauseMs);
+      await rig.until(() => hasEnded);
+    }),
+  );
+}
 
 test("workers hear of unfinished records that were deleted, but not of erased ones", () =>
   withRig(async (rig) => {

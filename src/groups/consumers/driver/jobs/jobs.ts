@@ -146,22 +146,30 @@ export class Jobs {
   }
 
   /**
-   * Called after a commit. Schedules a check of whether any job that a client is waiting for has finished. The more
-   * such jobs there are, the longer the check is delayed, so that one check covers more commits.
+   * Called after a commit. Checks whether any job that a client is waiting for has finished. If there are many such jobs,
+   * the check is delayed in proportion, so that it covers more commits.
    */
   committed(): void {
-    if (this.#waits.size === 0) return;
-    const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);
-    this.#cancelCheck ??= this.#groups.deps.clock.after(pauseMs, () => {
-      this.#cancelCheck = undefined;
-      for (const { findings, end } of this.#waits) if (findings.some(mayHaveEnded)) end();
-    });
+    if (this.#watched.total < limits.jobChecksPerMs) this.#check();
+    else if (this.#waits.size > 0) this.#scheduleCheck();
   }
 
   close(error: ProglogError): void {
     this.#ended = error;
     this.#cancelCheck?.();
     for (const { end } of this.#waits) end(error);
+  }
+
+  #scheduleCheck(): void {
+    const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);
+    this.#cancelCheck ??= this.#groups.deps.clock.after(pauseMs, () => {
+      this.#cancelCheck = undefined;
+      this.#check();
+    });
+  }
+
+  #check(): void {
+    for (const { findings, end } of this.#waits) if (findings.some(mayHaveEnded)) end();
   }
 
   /** Only a topic with a delayed topic can have ids. Other lookups are spared the read of the record. */
@@ -232,8 +240,9 @@ export class Jobs {
       const release = onAbort(signal, end);
       this.#waits.add(wait);
       // A job may have ended while the lookup was reading records. This wait was not registered at that time, so
-      // schedule the check that it missed.
-      if (findings.some(mayHaveEnded)) this.committed();
+      // schedule the check that it missed. `mayHaveEnded` can be wrong, so ending the wait here could loop without
+      // yielding to the event loop.
+      if (findings.some(mayHaveEnded)) this.#scheduleCheck();
     });
   }
 }
