@@ -21,6 +21,13 @@ export class Deadlines<K> {
     return this.#heap[0]?.atMs ?? Infinity;
   }
 
+  /** The earliest deadline of any other key; `Infinity` if there is none. */
+  firstAtMsExcept(key: K): number {
+    const [first, left, right] = this.#heap;
+    if (first?.key !== key) return this.firstAtMs;
+    return Math.min(left?.atMs ?? Infinity, right?.atMs ?? Infinity);
+  }
+
   set(key: K, atMs: number): void {
     const known = this.#byKey.get(key);
     if (known !== undefined) {

@@ -46,9 +46,9 @@ export class GossipContext {
   }
 
   /** Runs a task at an interval. The first run is at a random time, so that members do not run in lockstep. */
-  repeat(intervalMs: () => number, run: () => void): void {
+  repeat(intervalMs: () => number, run: () => void, isIdle?: () => boolean): void {
     const interval = (): number => this.ticks(intervalMs());
-    this.schedule.every(1 + below(this.random, interval()), interval, run);
+    this.schedule.every(1 + below(this.random, interval()), interval, run, isIdle);
   }
 
   ticks(ms: number): number {

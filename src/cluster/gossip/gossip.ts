@@ -191,7 +191,11 @@ export class Gossip {
     this.#prober.start();
     this.#pushPuller.start();
     const gossipMs = (): number => context.profile.gossipIntervalMs;
-    context.repeat(gossipMs, () => this.#sender.gossip());
+    context.repeat(
+      gossipMs,
+      () => this.#sender.gossip(),
+      () => this.#sender.isIdle,
+    );
     const reapTicks = (): number => context.ticks(limits.gossipReapIntervalMs);
     context.schedule.every(reapTicks(), reapTicks, () => {
       this.#serf.roster.sweep();

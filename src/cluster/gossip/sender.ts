@@ -35,6 +35,15 @@ export class Sender {
     return limits.gossipPacketBytes - COMPOUND_BYTES - this.#packetOverheadBytes;
   }
 
+  /** Whether a gossip round would send nothing, because no broadcast is pending or no other member is known. */
+  get isIdle(): boolean {
+    return !this.#hasBroadcasts || this.#context.members.size <= 1;
+  }
+
+  get #hasBroadcasts(): boolean {
+    return QUEUE_NAMES.some((name) => this.queues[name].length > 0);
+  }
+
   /** Sends a message, and piggybacks pending broadcasts on its packet. */
   send(to: Address, name: string, message: PacketMessage): void {
     const first = this.#context.codec.encodePacket(message);
@@ -79,7 +88,7 @@ export class Sender {
   /** Runs a gossip round: sends pending broadcasts to a few members. */
   gossip(): void {
     const { profile, members } = this.#context;
-    if (QUEUE_NAMES.every((name) => this.queues[name].length === 0)) return;
+    if (!this.#hasBroadcasts) return;
     const receivers = members.deal(profile.gossipFanout, (member) => this.#receivesGossip(member));
     for (const { address, name } of receivers) {
       this.#sendParts(address, name, this.#nextBroadcasts(0));

@@ -18,6 +18,8 @@ import * as limits from "./limits.ts";
 import { MemberList, type SwimMember } from "./member.ts";
 import { pushPullIntervalMs } from "./push-pull.ts";
 import { Schedule } from "./schedule.ts";
+import { alive, Lone, TICK_MS } from "./testing/lone.ts";
+import { PROFILES } from "./timing-profile.ts";
 
 describe("suspicion", () => {
   const shortest: readonly [members: number, ms: number][] = [
@@ -284,6 +286,42 @@ test("the schedule handles many ticks like single ones, reports the next task, a
   assert.equal(schedule.ticksUntilDue, Infinity);
   for (let count = 0; count < 100_000; count++) schedule.after(1e6, () => undefined).cancel();
   assert.equal(schedule.ticksUntilDue, Infinity);
+});
+
+test("an idle task is not reported as due, but keeps its times", () => {
+  const ran: number[] = [];
+  let isIdle = true;
+  const schedule = new Schedule();
+  schedule.every(
+    2,
+    () => 5,
+    () => ran.push(schedule.now),
+    () => isIdle,
+  );
+  assert.equal(schedule.ticksUntilDue, Infinity);
+  for (const ticks of [40, 30]) schedule.after(ticks, () => undefined);
+  assert.equal(schedule.ticksUntilDue, 30);
+  schedule.advance(13);
+  isIdle = false;
+  assert.deepEqual([ran, schedule.ticksUntilDue], [[2, 7, 12], 4]);
+});
+
+test("a member wakes up for gossip rounds only if it has a broadcast and a receiver", () => {
+  const longestSleepMs = (member: Lone): number => {
+    let ticks = 0;
+    for (let ms = 0; ms < 1_000; ms += TICK_MS) {
+      ticks = Math.max(ticks, member.gossip.ticksUntilDue);
+      member.run(TICK_MS);
+    }
+    return ticks * TICK_MS;
+  };
+  const { gossipIntervalMs } = PROFILES.lan;
+  const a = new Lone();
+  assert.ok(longestSleepMs(a) > gossipIntervalMs);
+  a.hear(alive("b"));
+  assert.ok(a.gossip.ticksUntilDue * TICK_MS <= gossipIntervalMs);
+  a.run(gossipIntervalMs);
+  assert.notDeepEqual(a.sentOf("alive"), []);
 });
 
 describe("the ring of members", () => {
