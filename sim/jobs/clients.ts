@@ -326,6 +326,7 @@ export class Clients {
       return jobs[method]({ group, topic }, sent, CALLER);
     });
     if (outcome instanceof ProglogError && isRepeatable(outcome)) return;
+    this.#checkNotBusy(outcome);
     const response = outcome instanceof ProglogError ? undefined : outcome;
     this.#count(rare.ofChange(rules.resolve(this.model, reference), group, method, response));
     this.#write("J3", [method, group, reference, response], (model) =>
@@ -455,6 +456,7 @@ export class Clients {
     });
     const hasFailed = count instanceof ProglogError;
     if (hasFailed && isRepeatable(count)) return;
+    this.#checkNotBusy(count);
     this.#count({ redrives: !hasFailed && count > 0 });
     this.#write("J2", ["redrive", group, letters, hasFailed ? count.code : count], (model) => [
       withPlaces(model, rules.redriven(model, group, letters), group, isStored),
@@ -517,6 +519,11 @@ export class Clients {
 
   #write(rule: string, call: readonly unknown[], apply: Event<Model>["apply"]): void {
     this.#events.push({ rule, text: JSON.stringify(call), apply });
+  }
+
+  #checkNotBusy(outcome: unknown): void {
+    if (!(outcome instanceof ProglogError) || outcome.code !== "GROUP_IN_USE") return;
+    this.#stage.cluster.report("J3", `in ${this.#name}, a call is rejected: ${outcome.message}`);
   }
 
   #count(states: rare.Reached): void {

@@ -33,6 +33,7 @@ const RARE_STATES = [
   "deadByIdAfterRestore",
   "idsTakeTurns",
   "redrivenWaits",
+  "redrivenFromCopy",
   "redrivenKeepsPlaceAfterRedrive",
   "turns.toDue",
   "turns.toWaiting",

@@ -54,7 +54,10 @@ export class LogEvents {
           const at = { stage: place, offset, index, dueAtMs: timestampMs };
           add("J1", (model) => moved(model, order, at) ?? added(model, order, at));
         } else if (typeof place === "string") {
-          add("J2", (model) => died(model, order, place, offset));
+          add(
+            "J2",
+            (model) => copied(model, order, place, offset) ?? died(model, order, place, offset),
+          );
         } else if (place !== order.partition) {
           add("J4", () => []);
         } else if (order.delayMs === undefined) {
@@ -112,6 +115,20 @@ function released(model: Model, { serial }: Order, offset: number, index: number
   const job = jobOf(model, serial);
   if (job?.stage !== "delayed") return [];
   return [withJob(model, { ...job, stage: "appended", offset, index, gone: undefined })];
+}
+
+/** A redrive can copy a job's letter. Its call may take effect in the model before that, or after it. */
+function copied(
+  model: Model,
+  { serial }: Order,
+  group: Group,
+  letter: number,
+): Model[] | undefined {
+  const job = jobOf(model, serial);
+  if (job === undefined) return undefined;
+  const { state, place, isDiscarded, letter: copiedLetter } = job.in[group];
+  if (state === "dead" ? isDiscarded : place === undefined) return undefined;
+  return [withJob(model, withProgress(job, group, { letter, copiedLetter, isLetterGone: false }))];
 }
 
 function died(model: Model, { serial }: Order, group: Group, letter: number): Model[] {

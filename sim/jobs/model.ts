@@ -37,6 +37,8 @@ export interface Progress {
   readonly isAsleep?: boolean;
   /** Its newest dead letter. Unless the job is dead, it has been redriven. */
   readonly letter?: number;
+  /** The letter that a redrive has copied to `letter`. */
+  readonly copiedLetter?: number | undefined;
   readonly isLetterGone?: boolean;
   readonly isDiscarded?: boolean;
   /** Its letters from before a reset. They still count as dead. */

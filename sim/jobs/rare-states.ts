@@ -130,6 +130,7 @@ export function ofPoll(
     redrivenWaits: queued.some(
       (each) => predecessorsOf(model, each, group, hasPriorities).length > 0,
     ),
+    redrivenFromCopy: job?.in[group].copiedLetter !== undefined,
     redrivenKeepsPlace: keepsPlace,
     redrivenKeepsPlaceAfterRedrive: keepsPlace && queued.some(isRedrivenLater),
     ...(hasPriorities && job !== undefined && ofPriority(model, job, group)),

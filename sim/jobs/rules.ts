@@ -181,8 +181,9 @@ export function reported(model: Model, group: Group, serial: number, progress: P
 /** Without `letters`, all dead jobs are redriven. */
 export function redriven(model: Model, group: Group, letters?: readonly number[]): Model {
   return model.map((job) => {
-    const { state, letter = -1 } = job.in[group];
-    const isChosen = state === "dead" && letters?.includes(letter) !== false;
+    const { state, letter, copiedLetter } = job.in[group];
+    const isNamed = letters?.some((each) => each === letter || each === copiedLetter) ?? true;
+    const isChosen = state === "dead" && isNamed;
     return (isChosen && retried(job, group)) || job;
   });
 }

@@ -51,11 +51,12 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
   // The model learns of entries from the messages between replicas.
   const follow = (entry: Entry): void => logs.forEach((log) => log.committed(entry));
   const localBytes = options.seed % 2 === 0 ? LOCAL_BYTES : 0;
+  const blocksRedrives = options.seed % 4 === 0;
   const stage = new Stage(world, Math.max(2, options.replicas), follow, localBytes);
   stage.resize(SIZES);
   const { cluster, counts } = stage;
   const workloads = logs.map(
-    (log) => new Workload(stage, new Clients(stage, new Endpoint(stage), log)),
+    (log) => new Workload(stage, new Clients(stage, new Endpoint(stage), log), blocksRedrives),
   );
   const play = new Play(cluster, true);
   const finish = async (what: string, tasks: readonly Promise<void>[]): Promise<void> => {

@@ -47,11 +47,13 @@ export class Workload {
   isBeforeUpgrade = false;
   readonly clients: Clients;
   readonly #stage: Stage;
+  readonly #blocksRedrives: boolean;
   #serial = 0;
   /** The groups with letters from before a reset. Those are not jobs any more, so the model cannot redrive them. */
   #resetGroups = new Set<Group>();
 
-  constructor(stage: Stage, clients: Clients) {
+  constructor(stage: Stage, clients: Clients, blocksRedrives = false) {
+    this.#blocksRedrives = blocksRedrives;
     this.#stage = stage;
     this.clients = clients;
   }
@@ -75,6 +77,8 @@ export class Workload {
       await this.#cancelAll(job, group);
     } else if (job !== undefined && stage.chance(0.015)) {
       await clients.step(clients.change("cancel", group, this.#referenceTo(job), true));
+    } else if (this.#blocksRedrives && !this.isBeforeUpgrade && stage.chance(0.04)) {
+      await this.#redriveBehindStarted(job, "key");
     } else if (!this.isBeforeUpgrade && stage.chance(0.03)) {
       await (stage.chance(0.5) ? this.#takeTurns(group) : this.#redriveTwice(group));
     } else {
@@ -260,6 +264,31 @@ export class Workload {
     await clients.step(clients.poll(group, 1));
     await clients.step(clients.poll(group, 1));
     for (let turn = 0; turn < TURNS / 2; turn++) await this.#handleOne(group, "done");
+  }
+
+  /** Two jobs with one key die. The second is redriven and starts, and then the first is redriven beside other calls. */
+  async #redriveBehindStarted(other: Job | undefined, group: Group): Promise<void> {
+    const { clients } = this;
+    for (let left = BACKLOG_JOBS; left > 0; left--) {
+      if ((await this.#handleOne(group, "done")) === undefined) break;
+    }
+    const key = `own${this.#serial}`;
+    const serials: (number | undefined)[] = [];
+    for (const jobId of [`${key}a`, `${key}b`]) {
+      await clients.step(this.#produce(undefined, { ...AT_ONCE, partition: 0, key, jobId }));
+      serials.push(await this.#handleOne(group, "reject"));
+      await clients.step(this.#stage.sleep(50));
+    }
+    const [first, second] = serials.map((serial) => jobOf(clients.model, serial ?? -1));
+    if (first === undefined || second === undefined) return;
+    await clients.step(clients.change("retry", group, this.#referenceTo(second)));
+    await clients.step(clients.poll(group, 1));
+    await clients.step(
+      this.#stage.chance(0.7)
+        ? clients.change("retry", group, this.#referenceTo(first), this.#stage.chance(0.2))
+        : this.#redrive(group),
+      ...this.#calls(2, other, group),
+    );
   }
 
   async #reuseId(job: Job): Promise<void> {

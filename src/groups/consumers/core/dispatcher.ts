@@ -26,7 +26,7 @@ import { resume } from "./choose-leases.ts";
 import { markUnknown, outcomesFrom } from "./outcomes.ts";
 import { endDrain } from "./probes.ts";
 import { sizeOf } from "./ranges.ts";
-import { chooseLetters, type Letters, setChoice, settledOf, wantedBelow } from "./redrive.ts";
+import { setChoice, settledOf, wantedBelow } from "./redrive.ts";
 import { setMarks } from "./redrive-marks.ts";
 import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
@@ -265,21 +265,12 @@ export class Dispatcher {
 
   /**
    * Redelivers the dead letters in [`lowest`, `end`) to the group. Returns the number of them that had not already been
-   * redriven or discarded.
+   * redriven or discarded. If the group has a `choice` in that topic, use `chooseLetters` instead.
    */
-  redrive(
-    group: Group,
-    topicId: number,
-    lowest: number,
-    end: number,
-    keyHashes?: Letters["keyHashes"],
-  ): number {
+  redrive(group: Group, topicId: number, lowest: number, end: number): number {
     const { dead } = group;
     if (dead.redriveTopicId !== topicId) this.forgetRedrive(group);
-    if (group.choice !== undefined) {
-      const all = { redrive: [{ from: 0, to: end }], discard: [] };
-      return sizeOf(chooseLetters(group, { topicId, lowest, end, keyHashes }, all).redrive);
-    }
+    assert(group.choice === undefined, "a group with a choice redrives by choosing");
     // If the cursor has reached the end of the previous redrive, move it past any deleted dead letters. They were never
     // redriven, so they must not be counted as skipped records.
     if (dead.cursor === dead.redriveTo) dead.cursor = Math.max(dead.cursor, lowest);

@@ -61,6 +61,7 @@ export {
   lettersBehind,
   onlyChosen,
   redriveBehind,
+  settleCopied,
   settledOf,
   wantedBelow,
 } from "./redrive.ts";

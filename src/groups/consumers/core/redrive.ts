@@ -1,5 +1,5 @@
 /** Selects the dead letters that a redrive delivers to the group again. `redrive-marks.ts` decides when. */
-import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
+import { assert, firstIndexWhere, limitError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isUnstarted } from "./early-letters.ts";
@@ -44,6 +44,14 @@ export interface LetterChange {
   readonly discard: readonly GroupRange[];
 }
 
+export interface ChosenLetters extends LetterChange {
+  /**
+   * The letters that were to be redriven, and are still dead. It has all of them if any can neither be read by the cursor
+   * nor be put into a lane. The driver then redrives copies, which are ahead of the cursor.
+   */
+  readonly blocked: Ranges;
+}
+
 export function settledOf({ choice, dead }: Group): Ranges {
   return choice?.settled ?? unionOf({ from: 0, to: dead.redriveTo });
 }
@@ -60,17 +68,14 @@ export function wantedBelow(source: Source, to: number): Ranges {
  * Redrives and discards the requested dead letters, ignoring those that were already redriven or discarded. Returns the
  * ranges that were affected. If it throws, nothing has changed.
  */
-export function chooseLetters(
-  group: Group,
-  { topicId, lowest, end, keyHashes }: Letters,
-  asked: LetterChange,
-): LetterChange {
+export function chooseLetters(group: Group, letters: Letters, asked: LetterChange): ChosenLetters {
+  const { topicId, lowest, end, keyHashes } = letters;
   const { dead, context } = group;
   const openIn = (ranges: readonly GroupRange[]): Ranges =>
     without(within(unionOf(...ranges), lowest, end), settledOf(group));
   const redrive = openIn(asked.redrive);
   const discard = openIn(asked.discard);
-  if (redrive.length + discard.length === 0) return { redrive, discard };
+  if (redrive.length + discard.length === 0) return { redrive, discard, blocked: [] };
   if (sizeOf(without(redrive, discard)) < sizeOf(redrive)) {
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
@@ -80,13 +85,14 @@ export function chooseLetters(
   // offsets. If a lane has begun its first letter, the cursor stays, and the letters are put into lanes instead.
   const passed = first !== undefined && first < dead.cursor ? [...dead.lanes.values()] : [];
   const placed = passed.some(hasBegun) ? placementsOf(group, redrive, keyHashes) : [];
-  if (placed === undefined) throw behindRedrive(group, first as number);
   let unfinishedFrom = dead.cursor;
   for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
   const selected = group.choice?.redriven ?? settledOf(group);
   const running =
     passed.length > 0 ? unfinishedIn(group, selected) : within(selected, unfinishedFrom, Infinity);
-  if (running === undefined) throw behindRedrive(group, first as number);
+  if (placed === undefined || running === undefined) {
+    return { ...chooseLetters(group, letters, { redrive: [], discard }), blocked: redrive };
+  }
   const choice = {
     settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
     redriven: unionOf(...running, ...redrive),
@@ -104,7 +110,21 @@ export function chooseLetters(
   dead.redriveTo = Math.max(dead.cursor, choice.redriven.at(-1)?.to ?? 0);
   context.changes.group(group);
   group.wake();
-  return { redrive, discard };
+  return { redrive, discard, blocked: [] };
+}
+
+/**
+ * Settles blocked letters whose copies are in the same entry. The state is as if they had been redriven and had failed
+ * again. If it throws, nothing has changed.
+ */
+export function settleCopied(group: Group, letters: Ranges): void {
+  const { choice: before, dead, context } = group;
+  assert(before !== undefined, "only a selective redrive blocks letters");
+  const choice = { ...before, settled: unionOf(...before.settled, ...letters) };
+  checkCapacity(group, choice);
+  setChoice(group, choice);
+  dead.outcomes.deadBelow = Math.max(dead.outcomes.deadBelow, letters.at(-1)?.to ?? 0);
+  context.changes.group(group);
 }
 
 /**
@@ -239,14 +259,6 @@ function checkCapacity(group: Group, choice: Choice): void {
     "consumer_letters",
     `the group "${name}" has too many separate ranges of redriven or discarded dead letters: redrive or discard the dead letters between them`,
     { details: { retryable: "false" } },
-  );
-}
-
-function behindRedrive({ name }: Group, offset: number): ProglogError {
-  return new ProglogError(
-    "GROUP_IN_USE",
-    `the group "${name}" is still processing dead letters after offset ${offset}: try again when they are finished, or skip them (proglog group skip --redriven)`,
-    { details: { group: name } },
   );
 }
 

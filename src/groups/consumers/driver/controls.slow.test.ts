@@ -130,18 +130,19 @@ test("one retrying letter does not keep the earlier ones from being redriven", (
     assert.equal((await rig.leaseOne()).attempt, 2);
   }));
 
-test("a redrive behind a running letter is rejected whole if it has too many letters", () =>
+test("a redrive behind a running letter copies its letters if they are too many for lanes", () =>
   withRig(async (rig) => {
     const count = consumerLimits.placedLettersMax + 1;
     await makeLetters(rig, keys(count + 1));
     await change(rig, { redrive: at(count) });
     await rig.leaseOne();
-    await assert.rejects(async () => rig.consumers.table?.redrive(KEY), { code: "GROUP_IN_USE" });
-    assert.equal(rig.summary.deadRecords, count);
-    await change(rig, { discard: at(0) });
-    assert.equal(await rig.consumers.table?.redrive(KEY), count - 1);
+    assert.equal(await rig.consumers.table?.redrive(KEY), count);
     await rig.failOver();
-    assert.equal(rig.summary.lagRecords, count);
+    assert.deepEqual([rig.summary.lagRecords, rig.summary.deadRecords], [count + 1, 0]);
+    assert.deepEqual(
+      await drain(rig, { maxLeases: 1_000 }),
+      Array.from({ length: count }, (_, each) => `dead ${count + 1 + each}`),
+    );
   }));
 
 for (const order of ["key", "partition", "none"] as const) {
@@ -160,10 +161,6 @@ for (const order of ["key", "partition", "none"] as const) {
         [2, 1, 2, 4],
       );
       const leases = await rig.lease({ runRecords });
-      if (order !== "none") {
-        const both = change(rig, { redrive: at(1), paused: true });
-        await assert.rejects(both, { code: "GROUP_IN_USE" });
-      }
       await rig.consumers.rewrite();
       await rig.failOver();
       await rig.report(

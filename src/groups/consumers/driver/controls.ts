@@ -18,7 +18,7 @@ import {
   settledOf,
   within,
 } from "#groups/consumers/core";
-import type { Group } from "#groups/consumers/core";
+import type { Group, Ranges } from "#groups/consumers/core";
 import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
@@ -48,14 +48,21 @@ export async function allowControls(host: Pick<JobHost, "groups" | "command">): 
   await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
 }
 
+export interface Settled extends Pick<ChangeGroupResponse, "redriven" | "discarded"> {
+  /** The letters to pass to `redriveCopies`. */
+  readonly blocked: Ranges;
+}
+
+export const NONE_SETTLED: Settled = { redriven: 0, discarded: 0, blocked: [] };
+
 export function settleLetters(
   groups: ActiveGroups,
   group: Group,
   { redrive = [], discard = [] }: Pick<ConsumerChange, "redrive" | "discard">,
   keyHashes?: ReadonlyMap<number, number>,
-): Pick<ChangeGroupResponse, "redriven" | "discarded"> {
+): Settled {
   const letters = redrive.length + discard.length === 0 ? undefined : ownLetters(groups, group);
-  if (letters === undefined) return { redriven: 0, discarded: 0 };
+  if (letters === undefined) return NONE_SETTLED;
   const { topics, observer } = groups.deps;
   const { topicId, lowestOffset: lowest, stableOffset: end } = letters;
   if (keyHashes?.size) scanLetters(groups, group);
@@ -67,25 +74,24 @@ export function settleLetters(
   return {
     redriven: countLetters(topics, letters, chosen.redrive),
     discarded: countLetters(topics, letters, chosen.discard),
+    blocked: chosen.blocked,
   };
 }
 
-/** Redrives a dead letter that exists. Returns false if it is already redriven or discarded. */
+/** Redrives a dead letter that exists, unless it is already redriven or discarded. */
 export function redriveLetter(
   groups: ActiveGroups,
   group: Group,
   { offset, keyHash }: { readonly offset: number; readonly keyHash: number },
-): boolean {
-  if (ownLetters(groups, group) === undefined) return false;
-  if (within(settledOf(group), offset, offset + 1).length > 0) return false;
+): Settled {
+  if (ownLetters(groups, group) === undefined) return NONE_SETTLED;
+  if (within(settledOf(group), offset, offset + 1).length > 0) return NONE_SETTLED;
   if (offset < group.dead.cursor) scanLetters(groups, group);
   if (!redriveBehind(group, offset, keyHash)) {
-    return (
-      settleLetters(groups, group, { redrive: [{ from: offset, to: offset + 1 }] }).redriven > 0
-    );
+    return settleLetters(groups, group, { redrive: [{ from: offset, to: offset + 1 }] });
   }
   markEnds(groups, group);
-  return true;
+  return { ...NONE_SETTLED, redriven: 1 };
 }
 
 /** Reads the keys that a redrive of these letters needs if later ones are running. */
@@ -107,7 +113,7 @@ export async function readKeysBehind(
 }
 
 /** Redriving an earlier letter needs the offsets of the unfinished ones, which a new leader does not have yet. */
-export function scanLetters(groups: ActiveGroups, group: Group): void {
+function scanLetters(groups: ActiveGroups, group: Group): void {
   if (group.dead.behind.size === 0) return;
   scanAll(group.dead, groups.use(group).records.of(group.dead), { steps: letterScanStepsMax });
 }

@@ -60,7 +60,7 @@ export function deadLetterOf(
     header(HEADER.error, lane.error),
   ];
   const trail = isLetter ? trailAfterRedrive(group, headers) : lane.source.outcomes;
-  if (trail !== undefined) own.push(header(HEADER.trail, `${trail.generation}:${trail.deadBelow}`));
+  own.push(...trailHeaderOf(trail));
   if (found.kind === "record") {
     const all = [...headers.filter(({ key }) => !OWN_HEADERS.has(key)), ...own];
     const whole = { key, value, headers: all, timestampMs };
@@ -70,6 +70,18 @@ export function deadLetterOf(
   own.push(header(HEADER.omitted, whyOmitted(found).slice(0, baseLimits.errorTextCharsMax)));
   const isKeyKept = key !== null && key.length <= limits.unfitKeyBytesMax;
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
+}
+
+/** A copy for the end of the dead-letter topic. Its trail must also cover the letters written since the original. */
+export function copyOfLetter(group: Group, letter: LeasedRecord): RecordInput {
+  const { key, value, headers, timestampMs } = letter;
+  const kept = headers.filter((each) => each.key !== HEADER.trail);
+  kept.push(...trailHeaderOf(trailAfterRedrive(group, headers)));
+  return { key, value, headers: kept, timestampMs: Math.max(0, timestampMs) };
+}
+
+function trailHeaderOf(trail: LetterTrail | undefined): RecordHeader[] {
+  return trail ? [header(HEADER.trail, `${trail.generation}:${trail.deadBelow}`)] : [];
 }
 
 function trailAfterRedrive(

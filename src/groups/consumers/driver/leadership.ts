@@ -7,6 +7,7 @@ import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
 import { arrivalsIn } from "./arrivals.ts";
+import type { Attachments } from "./attachments.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
 import { GroupEndings } from "./job-ids/group-endings.ts";
@@ -41,7 +42,7 @@ export interface LeadershipOptions {
 
 /** An operator's change. If `run` throws, it must do so before changing anything. */
 interface Command {
-  readonly run: () => unknown;
+  readonly run: (entry: Attachments) => unknown;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: ProglogError) => void;
 }
@@ -118,7 +119,7 @@ export class Leadership {
    * Calls `run` while the leader builds an entry, and resolves once its changes are committed. `owner` is the client
    * that owns the affected group. Commands of different owners are served round robin.
    */
-  command<T>(run: () => T, owner = ""): Promise<T> {
+  command<T>(run: (entry: Attachments) => T, owner = ""): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) throw this.#ended;
       this.#commands.push(owner, { run, resolve: resolve as Command["resolve"], reject });
@@ -245,7 +246,7 @@ export class Leadership {
     this.#unconfirmed.add(waiting);
     const command = this.#commands.shift();
     if (command !== undefined) waiting.push(command);
-    const settleCommand = command && settleOf(command);
+    const settleCommand = command && settleOf(command, round.attachments);
     try {
       round.run(this.#backlog);
     } finally {
@@ -476,8 +477,8 @@ export class Leadership {
   }
 }
 
-function settleOf({ run, resolve, reject }: Command): () => void {
-  const result = attempt(run);
+function settleOf({ run, resolve, reject }: Command, entry: Attachments): () => void {
+  const result = attempt(() => run(entry));
   return () => (result instanceof ProglogError ? reject(result) : resolve(result));
 }
 

@@ -70,6 +70,10 @@ export const resultOutputsBytesMax: number = 1728 * KiB;
  */
 export const deadLetterBytesMax: number = largeBatchBytesMax - 1 * KiB;
 export const smallDeadLetterBytesMax: number = resultOutputsBytesMax;
+/** The size of the dead letters that a redrive copies in one entry, unless a single letter is larger. */
+export const copiedLettersBytesMax: number = 256 * KiB;
+/** How often a redrive tries to copy the same letters. Only a concurrent change makes it try again. */
+export const letterCopyAttemptsMax = 16;
 /**
  * The size up to which handler outputs and dead letters may fill a log entry. The limit leaves room for the group state
  * changes that must be committed in the same entry.

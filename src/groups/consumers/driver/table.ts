@@ -25,13 +25,14 @@ import {
   allowMarks,
   findGroup,
   markEnds,
+  NONE_SETTLED,
   ownLetters,
   readKeysBehind,
-  scanLetters,
   settleLetters,
 } from "./controls.ts";
 import { LaneKeys } from "./lane-keys.ts";
 import type { Leadership } from "./leadership.ts";
+import { redriveCopies } from "./letter-copies.ts";
 import { descriptionOf, progressIn, summaryOf, topicOf } from "./progress.ts";
 import { checkOrder, checkRange } from "./request.ts";
 
@@ -145,20 +146,22 @@ export class OperatorTable implements ConsumerTable {
     if (known !== undefined) await allowMarks(this.#groups, known);
     const all = [{ from: 0, to: Infinity }];
     const keyHashes = known && (await readKeysBehind(this.#groups, known, all));
-    return this.#change(key, (group) => {
+    const first = await this.#change(key, (group) => {
       const letters = ownLetters(this.#groups, group);
-      if (letters === undefined) return 0;
-      if (keyHashes?.size) scanLetters(this.#groups, group);
-      const count = core.redrive(
+      if (letters === undefined) return { ...NONE_SETTLED, group };
+      if (group.choice !== undefined) {
+        return { ...settleLetters(this.#groups, group, { redrive: all }, keyHashes), group };
+      }
+      const redriven = core.redrive(
         group,
         letters.topicId,
         letters.lowestOffset,
         letters.stableOffset,
-        keyHashes,
       );
-      if (count > 0) markEnds(this.#groups, group);
-      return count;
+      if (redriven > 0) markEnds(this.#groups, group);
+      return { ...NONE_SETTLED, redriven, group };
     });
+    return first.redriven + (await redriveCopies(this.#leadership, first.group, first.blocked));
   }
 
   async change(request: ConsumerChange): Promise<ChangeGroupResponse> {
@@ -176,16 +179,17 @@ export class OperatorTable implements ConsumerTable {
         if (retryNow(lanes.pop() as Lane)) retried += 1;
       }
     };
-    const response = await this.#change(request, (group) => {
+    const { changed, blocked, ...response } = await this.#change(request, (group) => {
       if (retry !== undefined) lanes = [laneAt(group, retry)];
       if (retryAll) lanes = group.sources.flatMap((source) => [...source.lanes.values()]).reverse();
       const counts = settleLetters(this.#groups, group, request, keyHashes);
       if (paused !== undefined) this.#groups.core.setPaused(group, paused);
       retrySome(group);
-      return { topic, paused: group.isPaused, ...counts };
+      return { topic, paused: group.isPaused, ...counts, changed: group };
     });
     while (lanes.length > 0) await this.#change(request, retrySome);
-    return { ...response, retried };
+    const redriven = response.redriven + (await redriveCopies(this.#leadership, changed, blocked));
+    return { ...response, redriven, retried };
   }
 
   raiseLevel(): Promise<void> {

@@ -8,6 +8,7 @@ import type { Group, Lane } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
 import { allowControls, allowMarks, findGroup, redriveLetter } from "../controls.ts";
 import { jobLookupPassesMax } from "../limits.ts";
+import { redriveCopies } from "../letter-copies.ts";
 import { requireLevel } from "../levels.ts";
 import { attempt } from "../round.ts";
 import type { JobHost } from "./job-host.ts";
@@ -96,24 +97,16 @@ export class JobChanges {
     return groups.deps.pinning(deadTopic, () => this.#redrive(call));
   }
 
-  /** A letter cannot go before a later one that is running in its lane, so this gives that one time to end. */
   async #redrive(call: Call): Promise<boolean> {
     const { groups } = this.#host;
-    const { clock } = groups.deps;
-    const untilMs = clock.monotonic() + limits.busyLaneWaitMsMax;
-    for (;;) {
-      try {
-        return await this.#change(
-          call,
-          ({ letter }, group) => letter !== undefined && redriveLetter(groups, group, letter),
-        );
-      } catch (caught) {
-        const isBusy = caught instanceof ProglogError && caught.code === "GROUP_IN_USE";
-        if (!isBusy || clock.monotonic() >= untilMs) throw caught;
-        await new Promise<void>((resolve) => void clock.after(limits.busyLaneCheckMs, resolve));
-        if (call.caller.signal?.aborted === true) throw caught;
-      }
-    }
+    let copy: (() => Promise<number>) | undefined;
+    const isRedriven = await this.#change(call, ({ letter }, group) => {
+      if (letter === undefined) return false;
+      const { redriven, blocked } = redriveLetter(groups, group, letter);
+      copy = () => redriveCopies(this.#host, group, blocked);
+      return redriven > 0;
+    });
+    return isRedriven || ((await copy?.()) ?? 0) > 0;
   }
 
   #find(call: Call): Promise<Finding> {

@@ -9,7 +9,6 @@ import { later, send } from "../testing/delays.ts";
 import { CALLER, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
-import { busyLaneCheckMs } from "./limits.ts";
 
 for (const order of ["key", "partition"] as const) {
   for (const failsOver of [false, true]) {
@@ -27,12 +26,8 @@ for (const order of ["key", "partition"] as const) {
           (await rig.consumers.jobs()).retry(KEY, { offset }, CALLER);
         await retry(5);
         const running = await next();
-        const waiting = retry(1);
-        await rig.pass(busyLaneCheckMs);
-        assert.equal(await statesOf(rig), "dead dead dead dead dead active");
         await rig.report(resultOf(running, "release"));
-        await rig.pass(busyLaneCheckMs);
-        assert.equal(await waiting, true);
+        assert.equal(await retry(1), true);
         const first = await next();
         assert.equal(await retry(3), true);
         if (failsOver) await rig.failOver();

@@ -26,10 +26,7 @@ export const finishedWindowGrowth = 8;
 export const finishedWindowRecordsMax = 512;
 export const finishedWindowBytesMax: number = 512 * KiB;
 
-/** How long a retry waits for a later dead letter that occupies its lane, and how often it checks. */
-export const busyLaneWaitMsMax = 3_000;
-export const busyLaneCheckMs = 100;
-/** The work that each such check may spend on finding the unfinished letters. Looking at one letter is one step. */
+/** The work that a redrive may spend on finding the unfinished letters. Looking at one letter is one step. */
 export const letterScanStepsMax = 8_192;
 
 /** The work of a bulk cancellation in one entry. Looking at one record or lane is one step. */

@@ -1,6 +1,6 @@
 /** Compares the state of every job with a model, after each step of a random history. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { below, CONSUMER_ORDERS, seededRandom } from "#base";
 import type { ConsumerOrder, JobReport, JobState, Lease, Random } from "#base";
 import { LANE_LIMITS } from "#groups/consumers/core";
@@ -11,6 +11,7 @@ import type { Rig } from "../testing/rig.ts";
 const SEEDS = Number(process.env["JOB_SEEDS"] ?? 12);
 const STEPS = 120;
 const LETTERS = { topic: DEAD_TOPIC, partition: 0 };
+let copies = 0;
 
 interface Job {
   readonly partition: number;
@@ -97,18 +98,36 @@ class History {
     if (changed) job.state = "cancelled";
   }
 
+  /** Sometimes starts the newest letter, and then redrives earlier ones behind it. */
   async #retry(): Promise<void> {
-    const job =
-      this.#below(2) === 0 ? this.#letters.find(Boolean) : this.#letters.findLast(Boolean);
+    const drawn = this.#below(4);
+    if (drawn > 0) await this.#retryJob(this.#letters.findLast(Boolean));
+    const isStarted = (): boolean => this.#leases.some(({ topic }) => topic === DEAD_TOPIC);
+    for (let left = drawn > 1 ? 20 : 0; left > 0 && !isStarted(); left--) {
+      await this.#report();
+      await this.#lease();
+    }
+    if (drawn === 3) await this.#settleLetter();
+    else if (drawn !== 1) await this.#retryJob(this.#letters.find(Boolean));
+  }
+
+  async #retryJob(job: Job | undefined): Promise<void> {
     if (job === undefined) return;
     const jobs = await this.#rig.consumers.jobs();
-    const changed = await jobs.retry(KEY, job, CALLER).catch((error: unknown) => {
-      assert.match(String(error), /is still processing dead letters/);
-    });
-    assert.ok(changed !== false || job.mayBeUnknown);
-    if (changed !== true) return;
+    const changed = await jobs.retry(KEY, job, CALLER);
+    assert.ok(changed || job.mayBeUnknown);
+    if (!changed) return;
     job.state = "waiting";
     this.#letters[this.#letters.indexOf(job)] = undefined;
+    this.#noteCopies(1);
+  }
+
+  /** A redrive copies none of its letters, or all that still exist. */
+  #noteCopies(redriven: number): void {
+    const count = (this.#rig.topics.partition(LETTERS)?.highWatermark ?? 0) - this.#letters.length;
+    assert.ok(count === 0 || count === redriven, `${count} copies of ${redriven} letters`);
+    this.#letters.push(...new Array<undefined>(count).fill(undefined));
+    copies += count;
   }
 
   async #produce(): Promise<void> {
@@ -165,14 +184,11 @@ class History {
     const kind = (["all", "redrive", "discard"] as const)[this.#below(3)] ?? "all";
     const from = kind === "all" ? 0 : this.#below(this.#letters.length || 1);
     const to = kind === "all" ? this.#letters.length : from + 1;
-    try {
-      await (kind === "all"
-        ? table.redrive(KEY)
-        : table.change({ ...KEY, [kind]: [{ from, to }] }));
-    } catch (error) {
-      assert.match(String(error), /is still processing dead letters/);
-      return;
-    }
+    const redriven =
+      kind === "all"
+        ? await table.redrive(KEY)
+        : (await table.change({ ...KEY, [kind]: [{ from, to }] })).redriven;
+    this.#noteCopies(redriven);
     for (const job of this.#letters.slice(from, to)) {
       if (job && kind !== "discard") job.state = "waiting";
     }
@@ -250,3 +266,5 @@ for (let seed = 1; seed <= SEEDS; seed++) {
       assert.ok(history.seen.has("finished") && history.seen.has("dead"));
     }, 2));
 }
+
+after(() => assert.ok(copies > 0, "no redrive has copied a letter"));
