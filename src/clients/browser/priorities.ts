@@ -19,6 +19,7 @@ export function prioritiesOf(endpoint: Endpoint): PriorityTopics {
       return hasPriorities({ settings, partitionCount: partitions.length });
     },
   });
+  endpoint.onAcknowledged = (topic, topicEpoch) => void topics.sawEpoch(topic, topicEpoch);
   topicsOfClients.set(endpoint, topics);
   return topics;
 }

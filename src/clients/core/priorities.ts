@@ -24,12 +24,13 @@ import type {
   WorkRequest,
   WorkResponse,
 } from "#base";
+import { RecheckBudget } from "./recheck-budget.ts";
 import type { PriorityOptions } from "./worker/consumer-types.ts";
 import { type PrioritizedOutput, unshared } from "./worker/delivery.ts";
 
 /**
- * Another client can recreate a topic with or without priorities. An answer is therefore refreshed in the background
- * once it has the first age, and is not used beyond the second.
+ * Another client can recreate a topic with or without priorities. An answer is outdated as soon as a response shows
+ * that. In addition, it is refreshed in the background once it has the first age, and is not used beyond the second.
  */
 const REFRESH_MS = 1_000;
 const KNOWN_MS = 10_000;
@@ -47,42 +48,122 @@ interface Target {
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
+interface Known {
+  readonly has: boolean;
+  /** When `has` was looked up, or -Infinity if it is outdated. */
+  atMs: number;
+  /** From the latest response about the topic that had one. */
+  topicEpoch?: number;
+  readonly rechecks: RecheckBudget;
+}
+
+interface Call extends PriorityOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** Lets the call use an answer of any age, unless it is known to be outdated. */
+  readonly ignoresAge?: boolean;
+}
+
 type Waiter = (answer: boolean | ProglogError) => void;
 
 export class PriorityTopics {
   readonly #ports: PriorityPorts;
-  readonly #known = new Map<string, { readonly has: boolean; readonly atMs: number }>();
+  readonly #known = new Map<string, Known>();
   readonly #asking = new Map<string, Waiter[]>();
 
   constructor(ports: PriorityPorts) {
     this.#ports = ports;
   }
 
+  /** Stores an answer that the caller has just received. */
+  learn(topic: string, has: boolean): void {
+    this.#followReset();
+    this.#store(topic, has);
+  }
+
+  /** The latest answer, even if it is outdated. */
+  latest(topic: string): boolean | undefined {
+    return this.#known.get(topic)?.has;
+  }
+
   forget(topic: string): void {
-    this.#known.delete(topic);
+    this.#outdate(topic);
     this.#asking.delete(topic);
   }
 
+  /** Takes the topic epoch of a response. Returns true, and starts a lookup, if the topic may have been recreated. */
+  sawEpoch(topic: string, topicEpoch = 0): boolean {
+    const known = this.#known.get(topic);
+    if (known === undefined || topicEpoch === 0 || known.topicEpoch === topicEpoch) return false;
+    const isSame = known.topicEpoch === undefined && performance.now() - known.atMs < REFRESH_MS;
+    known.topicEpoch = topicEpoch;
+    if (isSame) return false;
+    this.#outdate(topic);
+    this.#ask(topic);
+    return true;
+  }
+
+  /** Returns true, and outdates the answer, if the error says that a topic or the partition of a priority is missing. */
+  sawError(error: unknown): boolean {
+    if (!hasCode(error, "UNKNOWN_LOG")) return false;
+    const { topic = "" } = error.details;
+    const known = this.#known.get(topic);
+    this.#outdate(topic);
+    return known?.has === true;
+  }
+
+  /** Makes the next call look the topic up again if it would ignore this priority. */
+  recheck(topic: string, priority: unknown): void {
+    const known = this.#known.get(topic);
+    // A record without a partition has the normal priority in any case.
+    if (known?.has !== false || !isPriority(priority) || priority === "normal") return;
+    if (known.atMs > -Infinity && known.rechecks.take()) this.#outdate(topic);
+  }
+
+  /** Runs `append` again if it has appended nothing because a topic has lost its priorities. */
+  async repeatIfOutdated<T>(append: () => Promise<T>): Promise<T> {
+    try {
+      return await append();
+    } catch (error) {
+      if (!this.sawError(error) || !(error as ProglogError).notAppended) throw error;
+      return append();
+    }
+  }
+
   /**
-   * Calls `use` with the partition for a priority, or with undefined if the priority is ignored. That happens
-   * synchronously if the answer is `known`, and otherwise in the order of the calls.
+   * Calls `use` with whether the priority applies in the topic. That happens synchronously if the answer is `known`, and
+   * otherwise in the order of the calls. It happens again if the answer turns out to be outdated.
    */
-  withPartition<T>(
-    target: Target,
-    { priority, signal }: PriorityOptions & { readonly signal?: AbortSignal | undefined },
-    use: (partition: number | undefined) => T | Promise<T>,
+  withAnswer<T>(
+    topic: string,
+    { priority, signal, ignoresAge }: Call,
+    use: (applies: boolean) => T | Promise<T>,
   ): Promise<T> {
     const place = async (answer: boolean | ProglogError): Promise<T> => {
       checkSignal(signal);
       if (answer instanceof ProglogError) throw answer;
-      return use(this.partitionOf(target, priority, answer));
+      return use(answer);
     };
-    const has = this.known(target.topic, priority);
-    if (has !== undefined) return this.inOrder(target.topic, signal, () => place(has));
-    const placed = new Promise<T>((resolve) =>
-      this.#ask(target.topic).push((answer) => resolve(place(answer))),
+    const attempt = (): Promise<T> => {
+      const has = this.known(topic, priority, ignoresAge === true ? Infinity : KNOWN_MS);
+      if (has !== undefined) return this.inOrder(topic, signal, () => place(has));
+      const placed = new Promise<T>((resolve) =>
+        this.#ask(topic).push((answer) => resolve(place(answer))),
+      );
+      return unlessAborted(placed, signal);
+    };
+    this.recheck(topic, priority);
+    return isPriority(priority) ? this.repeatIfOutdated(attempt) : attempt();
+  }
+
+  /** Like `withAnswer`, with the partition for the priority, or with undefined if the priority is ignored. */
+  withPartition<T>(
+    target: Target,
+    { priority, signal }: Omit<Call, "ignoresAge">,
+    use: (partition: number | undefined) => T | Promise<T>,
+  ): Promise<T> {
+    return this.withAnswer(target.topic, { priority, signal }, (applies) =>
+      use(this.partitionOf(target, priority, applies)),
     );
-    return unlessAborted(placed, signal);
   }
 
   /** Whether calls for the topic are waiting for a lookup. Later ones must then go through `produce` or `inOrder`. */
@@ -99,16 +180,13 @@ export class PriorityTopics {
   }
 
   /** Whether the priority applies in the topic. If that is not known yet, starts to find out, and returns undefined. */
-  known(topic: string, priority: unknown): boolean | undefined {
+  known(topic: string, priority: unknown, ageMsMax: number = KNOWN_MS): boolean | undefined {
     if (!isPriority(priority) || topic === DEFAULT_TOPIC) return false;
-    if (this.#ports.takeReset()) {
-      this.#known.clear();
-      this.#asking.clear();
-    }
+    this.#followReset();
     const known = this.#known.get(topic);
     const ageMs = performance.now() - (known?.atMs ?? -Infinity);
     if (ageMs >= REFRESH_MS) this.#ask(topic);
-    return ageMs < KNOWN_MS ? known?.has : undefined;
+    return ageMs < ageMsMax ? known?.has : undefined;
   }
 
   /** Warns and returns undefined unless the priority `applies`. */
@@ -141,32 +219,34 @@ export class PriorityTopics {
     },
   ): Promise<Result> {
     const { priority, ...rest } = options;
-    const has = this.known(target.topic, priority);
     // The caller may reuse its buffers while this call waits for a lookup.
-    const record = has === false && !this.hasWaiters(target.topic) ? input : copyOf(input);
+    const record = isPriority(priority) || this.hasWaiters(target.topic) ? copyOf(input) : input;
     const append = async (partition: number | undefined): Promise<Result> => {
       const result = await topicAt(partition).produce(record, rest);
       // A duplicate already has the partition of its job, whose priority can differ.
       return partition !== undefined && "offset" in result ? { partition, ...result } : result;
     };
-    try {
-      return await this.withPartition(target, options, append);
-    } catch (error) {
-      if (has !== true || !hasCode(error, "UNKNOWN_LOG") || !error.notAppended) {
-        throwToCaller(error);
-      }
-      this.#known.delete(target.topic);
-      return this.withPartition(target, options, append).catch(throwToCaller);
-    }
+    return this.withPartition(target, options, append).catch(throwToCaller);
   }
 
   /** Gives the outputs of handlers their partitions, and calls `send`. `record.produce` cannot wait for a lookup. */
-  work(
+  async work(
     request: WorkRequest,
     signal: AbortSignal,
     send: (request: WorkRequest) => Promise<WorkResponse>,
   ): Promise<WorkResponse> {
-    if (!request.results.some(({ outputs }) => outputs?.some(isPrioritized))) return send(request);
+    const isPlaced = !request.results.some(({ outputs }) => outputs?.some(isPrioritized));
+    const response = await send(isPlaced ? request : await this.#placed(request, signal));
+    for (const { error } of response.refused) this.sawError(error);
+    // A queue derives the priority of a leased job from its partition.
+    if (response.leases.length > 0 && this.sawEpoch(request.topic, response.topicEpoch)) {
+      const asked = new Promise((resolve) => this.#ask(request.topic).push(resolve));
+      await unlessAborted(asked, signal).catch(() => undefined);
+    }
+    return response;
+  }
+
+  async #placed(request: WorkRequest, signal: AbortSignal): Promise<WorkRequest> {
     const place = async (output: WorkOutput): Promise<WorkOutput> => {
       if (!isPrioritized(output)) return output;
       return this.withPartition(
@@ -180,7 +260,24 @@ export class PriorityTopics {
         ? result
         : withFields(result, { outputs: await Promise.all(result.outputs.map(place)) }),
     );
-    return Promise.all(placed).then((results) => send(withFields(request, { results })));
+    return withFields(request, { results: await Promise.all(placed) });
+  }
+
+  #followReset(): void {
+    if (!this.#ports.takeReset()) return;
+    this.#known.clear();
+    this.#asking.clear();
+  }
+
+  #outdate(topic: string): void {
+    const known = this.#known.get(topic);
+    if (known !== undefined) known.atMs = -Infinity;
+  }
+
+  #store(topic: string, has: boolean): void {
+    const known = this.#known.get(topic) ?? { rechecks: new RecheckBudget() };
+    if (this.#known.size >= KNOWN_TOPICS_MAX) this.#known.clear();
+    this.#known.set(topic, { ...known, has, atMs: performance.now() });
   }
 
   /** Starts a lookup unless one is running. Its waiters are called synchronously, so no later call overtakes them. */
@@ -192,9 +289,8 @@ export class PriorityTopics {
     const settle = (answer: boolean | ProglogError, isLasting: boolean): void => {
       if (this.#asking.get(topic) === waiters) {
         this.#asking.delete(topic);
-        if (typeof answer === "boolean") this.#known.delete(topic);
-        if (this.#known.size >= KNOWN_TOPICS_MAX) this.#known.clear();
-        if (isLasting) this.#known.set(topic, { has: answer === true, atMs: performance.now() });
+        if (isLasting) this.#store(topic, answer === true);
+        else if (typeof answer === "boolean") this.#outdate(topic);
       }
       for (const waiter of waiters) waiter(answer);
     };

@@ -283,6 +283,6 @@ export const schemaPartsMax = 20_000;
  * all issues together, so once is usually enough.
  */
 export const storedFormRoundsMax = 8;
-/** How long a registered codec caches whether its topic validates records, and the timeout of that lookup. */
-export const topicValidatesMs = 10_000;
+/** The pause after a failed lookup of whether a topic validates records, and the timeout of that lookup. */
+export const topicValidatesPauseMs = 10_000;
 export const topicValidatesTimeoutMs = 2_000;

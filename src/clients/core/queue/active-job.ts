@@ -5,7 +5,7 @@ import type { Delivery, OutputTopic } from "../worker/consumer-types.ts";
 import { mustBe } from "../worker/options.ts";
 import { idOf } from "./job-ids.ts";
 import { checkNotNamed, checkQueueOptions } from "./mistakes.ts";
-import { fieldsOf, JOB_OPTIONS } from "./new-jobs.ts";
+import { JOB_OPTIONS, outputFieldsOf } from "./new-jobs.ts";
 import { contexts, type QueueContext, reportIgnored } from "./ports.ts";
 import type { ActiveJob, AddOptions } from "./types.ts";
 
@@ -71,7 +71,7 @@ export class HandledJob<Data> implements ActiveJob<Data> {
       const [options = {}] = rest;
       checkNotNamed(data, rest, JOB_OPTIONS);
       checkQueueOptions(target, "job.add()", options, JOB_OPTIONS);
-      const fields = fieldsOf(target, options);
+      const fields = outputFieldsOf(target, options);
       // A queue's context is registered as a typed topic.
       this.#record.produce(target as unknown as OutputTopic, data, fields);
       return { id: fields.jobId };

@@ -6,8 +6,9 @@ import {
   limits,
   PRIORITY_PARTITIONS,
   rejected,
+  withFields,
 } from "#base";
-import type { ProducerRecord } from "#base";
+import type { Priority, ProducerRecord, ScheduleChange, ScheduleResult } from "#base";
 import type { Delivery } from "../worker/consumer-types.ts";
 import { ATTEMPTS_MAX, mustBe } from "../worker/options.ts";
 import { newId } from "./job-ids.ts";
@@ -29,20 +30,22 @@ const ATTEMPTS_HEADER = "proglog-job-attempts";
 /** `<delayMsMin>-<delayMsMax>`, in which either number can be missing. */
 const BACKOFF_HEADER = "proglog-job-backoff";
 
-export interface JobFields extends Pick<AddOptions, "key" | "delayMs" | "at"> {
+export interface JobFields extends Pick<AddOptions, "priority" | "key" | "delayMs" | "at"> {
   readonly jobId: string;
-  readonly partition: number | undefined;
   readonly headers: ProducerRecord["headers"];
 }
 
 /** The caller checks the names of the options. */
-export function fieldsOf(queue: QueueContext, options: AddOptions): JobFields {
+export function fieldsOf(options: AddOptions): JobFields {
   const { id, priority, key, delayMs, at, attempts, backoff } = options;
   if (key !== undefined && typeof key !== "string") throw mustBe("key", "a string", key);
+  if (priority !== undefined && !isPriority(priority)) {
+    throw rejected(`priority must be "high", "normal" or "low", not ${describeValue(priority)}`);
+  }
   const hasRetries = attempts !== undefined || backoff !== undefined;
   return {
     jobId: newId(id),
-    partition: priority === undefined ? undefined : partitionOf(queue, priority),
+    priority,
     key,
     headers: hasRetries ? retryHeaders(attempts, backoff) : undefined,
     // A job that is due now needs no pending record, and so keeps its place among the others.
@@ -51,13 +54,44 @@ export function fieldsOf(queue: QueueContext, options: AddOptions): JobFields {
   };
 }
 
-function partitionOf(queue: QueueContext, priority: unknown): number | undefined {
-  if (!isPriority(priority)) {
-    throw rejected(`priority must be "high", "normal" or "low", not ${describeValue(priority)}`);
-  }
-  if (queue.hasPriorities) return PRIORITY_PARTITIONS[priority];
-  if (priority !== "normal") reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
-  return undefined;
+export interface NewChange {
+  readonly change: ScheduleChange;
+  readonly priority: Priority | undefined;
+}
+
+/** Sends new jobs, each to the partition of its priority. */
+export function submitJobs(
+  queue: QueueContext,
+  jobs: readonly NewChange[],
+  signal: AbortSignal | undefined,
+): Promise<readonly ScheduleResult[]> {
+  const { changes, priorities } = queue.ports;
+  const priority = jobs.find((job) => isUnusual(job.priority))?.priority;
+  const submit = (applies: boolean): Promise<readonly ScheduleResult[]> => {
+    const placed = jobs.map(({ change, priority: own }) =>
+      applies && own ? withFields(change, { partition: PRIORITY_PARTITIONS[own] }) : change,
+    );
+    return changes.submit(queue, placed, signal);
+  };
+  if (priority === undefined) return priorities.inOrder(queue.topic, signal, () => submit(false));
+  return priorities.withAnswer(queue.topic, { priority, signal, ignoresAge: true }, async (has) => {
+    const results = await submit(has);
+    if (!has) reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
+    return results;
+  });
+}
+
+/** The options for a handler's output. The worker finds the partition for its priority. */
+export function outputFieldsOf(queue: QueueContext, options: AddOptions): JobFields {
+  const fields = fieldsOf(options);
+  if (!isUnusual(fields.priority)) return withFields(fields, { priority: undefined });
+  if (!queue.hasPriorities) reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
+  return fields;
+}
+
+/** A job without a partition has the normal priority. */
+function isUnusual(priority: Priority | undefined): boolean {
+  return priority === "high" || priority === "low";
 }
 
 function retryHeaders(

@@ -63,7 +63,17 @@ export async function openQueue<Input, Output>(
   const isPrioritized =
     existing === undefined ||
     hasPriorities({ settings: existing.settings, partitionCount: existing.partitions.length });
-  return new Queue({ ports, admin, topic, group, codec, hasPriorities: isPrioritized });
+  ports.priorities.learn(topic, isPrioritized);
+  return new Queue({
+    ports,
+    admin,
+    topic,
+    group,
+    codec,
+    get hasPriorities() {
+      return ports.priorities.latest(topic) ?? isPrioritized;
+    },
+  });
 }
 
 /** Returns undefined if it has created the topic. Looking first lets clients without `administer` open a queue. */

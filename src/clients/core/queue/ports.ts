@@ -23,7 +23,7 @@ export interface QueueContext {
   readonly topic: string;
   readonly group: string;
   readonly codec: QueueCodec;
-  /** False for a topic that was created without priorities, and then opened as a queue. */
+  /** False for a topic that was created without priorities. It changes once the client notices a recreation. */
   readonly hasPriorities: boolean;
 }
 

@@ -8,7 +8,7 @@ import {
   recordBytes,
   rejected,
 } from "#base";
-import type { ClosableStream, RecordInput, ScheduleChange, ScheduleResult } from "#base";
+import type { ClosableStream, RecordInput, ScheduleResult } from "#base";
 import type { SignalOptions } from "../admin/options.ts";
 import { isDelayedJob, type JobDetails } from "../jobs/job-reports.ts";
 import type { JobCounts, JobReference, WaitForJobOptions } from "../jobs/job-types.ts";
@@ -20,7 +20,7 @@ import { outputCodecs } from "../worker/output-codecs.ts";
 import { HandledJob } from "./active-job.ts";
 import { givenId, idOf, referenceOfId } from "./job-ids.ts";
 import { checkHasData, checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
-import { fieldsOf, JOB_OPTIONS, type JobFields } from "./new-jobs.ts";
+import { fieldsOf, JOB_OPTIONS, type JobFields, type NewChange, submitJobs } from "./new-jobs.ts";
 import { contexts, type QueueContext } from "./ports.ts";
 import type {
   ActiveJob,
@@ -106,10 +106,10 @@ export class Queue<Input = unknown, Output = Input> {
     const [options = {}] = rest;
     checkNotNamed(data, rest, ADD_OPTIONS);
     this.#check("add()", options, ADD_OPTIONS);
-    const fields = fieldsOf(queue, options);
+    const fields = fieldsOf(options);
     const value = queue.codec.encode(data);
     const change = this.#changeOf(ArrayBuffer.isView(value) ? value : await value, fields);
-    const [result] = await queue.ports.changes.submit(queue, [change], options.signal);
+    const [result] = await submitJobs(queue, [change], options.signal);
     return addedJob(fields.jobId, result as ScheduleResult);
   }
 
@@ -128,12 +128,12 @@ export class Queue<Input = unknown, Output = Input> {
   async addAll(jobs: readonly NewJob<Input>[], options: SignalOptions = {}): Promise<AddedJob[]> {
     const queue = this.#queue;
     const added: AddedJob[] = [];
-    let changes: ScheduleChange[] = [];
+    let changes: NewChange[] = [];
     let bytes = 0;
     const flush = async (): Promise<void> => {
-      const results = await queue.ports.changes.submit(queue, changes, options.signal);
-      for (const [at, { jobId: id = "" }] of changes.entries()) {
-        added.push(addedJob(id, results[at] as ScheduleResult));
+      const results = await submitJobs(queue, changes, options.signal);
+      for (const [at, { change }] of changes.entries()) {
+        added.push(addedJob(change.jobId ?? "", results[at] as ScheduleResult));
       }
       changes = [];
       bytes = 0;
@@ -146,12 +146,12 @@ export class Queue<Input = unknown, Output = Input> {
         if (changes.length === limits.scheduleChangesMax) await flush();
         checkHasData(job);
         this.#check("addAll()", job, ITEM_OPTIONS);
-        const fields = fieldsOf(queue, job);
+        const fields = fieldsOf(job);
         const value = queue.codec.encode(job.data);
-        const change = this.#changeOf(ArrayBuffer.isView(value) ? value : await value, fields);
-        const size = recordBytes(change.record as RecordInput);
+        const next = this.#changeOf(ArrayBuffer.isView(value) ? value : await value, fields);
+        const size = recordBytes(next.change.record as RecordInput);
         if (bytes + size > limits.queueBatchBytesMax && changes.length > 0) await flush();
-        changes.push(change);
+        changes.push(next);
         bytes += size;
       }
       if (changes.length > 0) await flush();
@@ -428,12 +428,13 @@ export class Queue<Input = unknown, Output = Input> {
     return known?.topic === this.name ? known.reference : HandledJob.positionOf(job, this.name);
   }
 
-  #changeOf(value: Uint8Array, fields: JobFields): ScheduleChange {
+  #changeOf(value: Uint8Array, fields: JobFields): NewChange {
     const { ports, codec } = this.#queue;
-    const { jobId, partition, key, headers } = fields;
+    const { jobId, priority, key, headers } = fields;
     const { delayMs, atMs } = delayOf(fields);
     const record = ports.changes.inBytes({ value, key, headers: codec.headersOf(headers) });
-    return { record, partition, delayMs, atMs, jobId, callToken: ports.changes.newToken() };
+    const change = { record, delayMs, atMs, jobId, callToken: ports.changes.newToken() };
+    return { change, priority };
   }
 
   #details(job: JobReference, signal: AbortSignal | undefined): Promise<JobDetails> {

@@ -94,7 +94,22 @@ export async function produceAll(
   );
   const headers = calls.traceHeaders();
   const traced = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
-  const chosen = appends.some(({ priority }) => priority !== undefined)
+  const append = () => placeAndAppend(calls, appends, traced, isWhole, signal);
+  return appends.some(hasPriority) ? calls.priorities.repeatIfOutdated(append) : append();
+}
+
+function hasPriority({ priority }: TopicAppend): boolean {
+  return priority !== undefined;
+}
+
+async function placeAndAppend(
+  calls: Calls,
+  appends: readonly TopicAppend[],
+  traced: readonly Part[],
+  isWhole: readonly boolean[],
+  signal: AbortSignal | undefined,
+): Promise<AppendResult[]> {
+  const chosen = appends.some(hasPriority)
     ? await Promise.all(
         appends.map(({ topic, partition, priority }) =>
           calls.priorities.withPartition(

@@ -190,7 +190,10 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
       lost: (error) => {
         this.#unreported ??= error;
       },
-      failed: (error, hadRecords) => this.#fail(error, hadRecords),
+      failed: (error, hadRecords) => {
+        calls.priorities.sawError(error);
+        this.#fail(error, hadRecords);
+      },
     });
   }
 
@@ -215,6 +218,8 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
     let sent: Sent<A> | undefined;
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
+      const { priority, topic = this.#target.log } = options;
+      if (priority !== undefined) this.#calls.priorities.recheck(topic, priority);
       sent = this.trySend(record, options);
       if (sent === undefined) {
         return this.#waitForCapacity(this.#recordOf(record), options).catch(throwToCaller);

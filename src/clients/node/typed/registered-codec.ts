@@ -13,6 +13,7 @@ import {
   type SchemaVersion,
   validatedParts,
 } from "#base";
+import { RecheckBudget } from "#clients/core";
 import { jsonCheckOf } from "#schemas/formats";
 import type { Calls } from "../calls.ts";
 import * as limits from "../limits.ts";
@@ -111,7 +112,8 @@ class TopicValidation {
   readonly #topic: string;
   #isOn: boolean | undefined;
   #asking: Promise<boolean | undefined> | undefined;
-  #knownUntilMs = -Infinity;
+  readonly #rechecks = new RecheckBudget();
+  #failedUntilMs = -Infinity;
 
   constructor(calls: Calls, topic: string) {
     this.#calls = calls;
@@ -119,25 +121,26 @@ class TopicValidation {
   }
 
   get isKnownOff(): boolean {
-    return this.#isOn === false && performance.now() < this.#knownUntilMs;
+    return this.#isOn === false && this.#rechecks.isSpent;
   }
 
   /** Whether the topic validates its values. Undefined if no lookup has found the topic yet. */
   isOn(): boolean | undefined | Promise<boolean | undefined> {
-    if (performance.now() < this.#knownUntilMs) return this.#isOn;
-    return (this.#asking ??= this.#ask());
+    if (this.#asking !== undefined) return this.#asking;
+    if (performance.now() < this.#failedUntilMs || !this.#rechecks.take()) return this.#isOn;
+    return (this.#asking = this.#ask());
   }
 
   async #ask(): Promise<boolean | undefined> {
     const options = { timeoutMs: limits.topicValidatesTimeoutMs };
     // Errors are ignored: the append that follows has its own retries, and reports them.
-    const listed = await listTopic(this.#calls.connection, this.#topic, options).catch(
-      () => undefined,
-    );
+    const listed = await listTopic(this.#calls.connection, this.#topic, options).catch(() => {
+      this.#failedUntilMs = performance.now() + limits.topicValidatesPauseMs;
+      return undefined;
+    });
     if (listed !== undefined) {
       this.#isOn = validatedParts(listed.settings)?.includes("value") ?? false;
     }
-    this.#knownUntilMs = performance.now() + limits.topicValidatesMs;
     this.#asking = undefined;
     return this.#isOn;
   }
