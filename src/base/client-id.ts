@@ -10,6 +10,8 @@ export const CLIENT_ID_HEADER = "proglog-client-id";
  * headers of a unary call as soon as a quota delays that call, and sends `throttleNotice` on a delayed stream.
  */
 export const THROTTLE_HEADER = "proglog-throttle";
+/** A gRPC client sends this header with a stream that it keeps for later requests, and that the server may end. */
+export const POOLED_HEADER = "proglog-pooled";
 /** The `details.reason` of the error for a call whose deadline would pass while a quota delays it. */
 export const THROTTLED_REASON = "throttled";
 

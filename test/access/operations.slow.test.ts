@@ -39,11 +39,11 @@ const DENIED = /not permitted/;
 const KAFKA_DENIED = /"errorCode":(29|30|31|53)\b/;
 
 /** `shows`: a list is allowed if it has this name. */
-function log(name: api.LogMethodName, request: Buffer, shows = ""): Attempt {
+function log(name: api.LogMethodName | api.JobStreamName, request: Buffer, shows = ""): Attempt {
   return {
     name,
     isAllowed: async (client) => {
-      const { text } = await client.grpc(api.LOG_METHODS[name].path, request);
+      const { text } = await client.grpc(api.METHODS[name].path, request);
       return !DENIED.test(text) && text.includes(shows);
     },
   };
@@ -286,6 +286,19 @@ const ROWS: Record<
       }),
       control("GetJob", { ...orders, group: "workers", partition: 0, offset: 0 }),
       http("GET /v1/jobs/record?topic=orders&group=workers&partition=0&offset=0"),
+      log(
+        "GetJobStream",
+        api.CONTROL_METHODS.GetJob.encodeRequest({ ...orders, group: "workers", offset: 0 }),
+      ),
+      log(
+        "WaitForJobsStream",
+        api.CONTROL_METHODS.WaitForJobs.encodeRequest({
+          ...orders,
+          group: "workers",
+          jobs: [{ offset: 0 }],
+          waitMs: 0,
+        }),
+      ),
       control("ListJobs", { ...orders, group: "workers", state: "waiting" }),
       http("GET /v1/jobs?topic=orders&group=workers&state=waiting"),
       control("GetJobCounts", { ...orders, group: "workers" }),
@@ -519,7 +532,7 @@ test("each method, route and request has a row", () => {
     Object.values(ROWS).flatMap(({ attempts }) => attempts.map(({ name }) => name)),
   );
   const served = [
-    ...Object.keys({ ...api.LOG_METHODS, ...api.CLUSTER_METHODS, ...api.BACKUP_METHODS }),
+    ...Object.keys(api.METHODS),
     ...[...ROUTES].flatMap(([path, route]) =>
       Object.keys(route).map((method) => `${method} ${path}`),
     ),

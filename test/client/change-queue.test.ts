@@ -9,7 +9,7 @@ import { jobPorts } from "../../src/clients/browser/administration.ts";
 import { Endpoint } from "../../src/clients/browser/endpoint.ts";
 import type { ScheduleOptions } from "../../src/clients/core/index.ts";
 import { Calls } from "../../src/clients/node/calls.ts";
-import { ScheduleCalls } from "../../src/clients/node/produce/schedule-calls.ts";
+import { Connection } from "../../src/clients/node/connection/connection.ts";
 
 const TOPIC = { topic: "jobs" };
 const RECORD = { value: new Uint8Array(1) };
@@ -39,7 +39,7 @@ function start(
   };
   const open = () => {
     if (kind === "node") {
-      t.mock.method(ScheduleCalls.prototype, "send", (bytes: Buffer) => {
+      t.mock.method(Connection.prototype, "unary", (_name: string, bytes: Buffer) => {
         const { changes, retryAgeMs } = decodeScheduleRequest(bytes);
         const ids = changes.map(({ jobId, id, dedupeId }) => jobId ?? id ?? dedupeId ?? "");
         return serve({ ids, isRetry: Boolean(retryAgeMs) });

@@ -15,11 +15,11 @@ import type {
   ListedState,
   Topic,
 } from "../../src/clients/node/index.ts";
-import { ScheduleCalls } from "../../src/clients/node/produce/schedule-calls.ts";
 import { WorkCalls } from "../../src/server/service/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import {
   decodeScheduleRequest,
+  decodeScheduleResponse,
   encodeChange,
   encodeScheduleRequest,
 } from "../../src/api/codecs/index.ts";
@@ -78,15 +78,15 @@ async function start(
 /** Calls `after` when the server has applied a `Schedule` request, before the client gets the response. */
 function onSchedule(t: TestContext, after: (isRetry: boolean) => unknown): void {
   // oxlint-disable-next-line typescript/unbound-method -- it is called with `this`
-  const { send } = ScheduleCalls.prototype;
+  const { unary } = Connection.prototype;
   // oxlint-disable-next-line typescript/unbound-method -- it is called with `this`
   const { postOnce } = Endpoint.prototype;
   t.mock.method(
-    ScheduleCalls.prototype,
-    "send",
-    async function (this: ScheduleCalls, ...args: Parameters<typeof send>) {
-      const response = await send.apply(this, args);
-      await after(Boolean(decodeScheduleRequest(args[0]).retryAgeMs));
+    Connection.prototype,
+    "unary",
+    async function (this: Connection, ...args: Parameters<typeof unary>) {
+      const response = await unary.apply(this, args);
+      if (args[0] === "Schedule") await after(Boolean(decodeScheduleRequest(args[1]).retryAgeMs));
       return response;
     },
   );
@@ -359,22 +359,19 @@ test("frequent jobs share a stream, which reports errors, breaks and timeouts", 
   t.after(() => connection.close());
   const nowMs = performance.now();
   t.mock.method(performance, "now", () => nowMs);
-  const unary = t.mock.method(connection, "unary").mock;
+  const opened = t.mock.method(connection, "pooled").mock;
   const schedule = t.mock.method(WorkCalls.prototype, "schedule").mock;
-  const calls = new ScheduleCalls(connection);
   const send = (jobId: string, timeoutMs = HOUR_MS) => {
     const changes = [encodeChange({ jobId, record: { value: null } })];
-    return calls.send(
-      encodeScheduleRequest({ topic: "jobs", create: true }, changes),
-      timeoutMs,
-      true,
-    );
+    const request = encodeScheduleRequest({ topic: "jobs", create: true }, changes);
+    const options = { timeoutMs, isSafeToRetry: true };
+    return connection.unary("Schedule", request, decodeScheduleResponse, options);
   };
   for (let offset = 0; offset < 3; offset++) {
     assert.equal((await send(`${offset}`))[0]?.offset, offset);
   }
   await assert.rejects(send("x".repeat(257)), { code: "INVALID_ARGUMENT", notAppended: true });
-  assert.equal(unary.callCount(), 1);
+  assert.equal(opened.callCount(), 1);
   await send("0");
   schedule.mockImplementationOnce(() => Promise.reject(new ProglogError("CLOSED", "stopping")));
   await assert.rejects(send("a"), { code: "UNAVAILABLE" });
@@ -383,7 +380,7 @@ test("frequent jobs share a stream, which reports errors, breaks and timeouts", 
   schedule.mockImplementationOnce(() => stuck.promise);
   await assert.rejects(send("a", 1), { code: "DEADLINE_EXCEEDED", notAppended: false });
   stuck.resolve([]);
-  assert.equal(unary.callCount(), 3);
+  assert.equal(opened.callCount(), 3);
 });
 
 test("a group that stays missing causes a warning, as does jobId in the default topic", async (t) => {

@@ -42,7 +42,11 @@ async function behindProxy(t: TestContext, cut: Cut) {
   const upstream = dial(`http://${server.address}`).on("error", () => undefined);
   const cuts = new Map<string, number>();
   const proxy = createServer().on("stream", (stream, headers) => {
-    const method = headers[":path"]?.split("/").at(-1) ?? "";
+    const method =
+      headers[":path"]
+        ?.split("/")
+        .at(-1)
+        ?.replace(/Stream$/, "") ?? "";
     const call = upstream.request(headers);
     let trailers = {};
     const quiet = setTimeout(() => {

@@ -5,6 +5,7 @@ import { FILE_DESCRIPTORS } from "./schemas.ts";
 
 export const LOG_SERVICE = "log.v1.Log";
 export const CLUSTER_SERVICE = "cluster.v1.Cluster";
+export const JOB_STREAMS_SERVICE = "cluster.v1.JobStreams";
 
 export type LogMethodName =
   | "Produce"
@@ -80,14 +81,23 @@ export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = O
   mapMethods((name) => method(name, false, false, CLUSTER_SERVICE)),
 );
 
+export type JobStreamName = "WaitForJobsStream" | "GetJobStream";
+
+/** The methods of `cluster.v1.JobStreams`. */
+export const JOB_STREAM_METHODS: Readonly<Record<JobStreamName, LogMethod>> = Object.freeze({
+  WaitForJobsStream: method("WaitForJobsStream", true, true, JOB_STREAMS_SERVICE),
+  GetJobStream: method("GetJobStream", true, true, JOB_STREAMS_SERVICE),
+});
+
 /** The method of `cluster.v1.Backups`. */
 export const BACKUP_METHODS: Readonly<Record<"Backup", LogMethod>> = Object.freeze({
   Backup: method("Backup", true, true, "cluster.v1.Backups"),
 });
 
 /** The methods of all gRPC services, keyed by method name. No two services have a method with the same name. */
-export const METHODS: Readonly<Record<LogMethodName | ControlMethodName | "Backup", LogMethod>> =
-  Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS, ...BACKUP_METHODS });
+export const METHODS: Readonly<
+  Record<LogMethodName | ControlMethodName | JobStreamName | "Backup", LogMethod>
+> = Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS, ...JOB_STREAM_METHODS, ...BACKUP_METHODS });
 
 /** The serialized descriptors of `log.proto` and `cluster.proto`, for gRPC's reflection. */
 export function fileDescriptors(): Buffer[] {

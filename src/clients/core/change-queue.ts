@@ -40,8 +40,8 @@ export interface JobTarget {
 
 export interface ChangeAttempt extends Omit<ScheduleRequest, "changes"> {
   readonly timeoutMs: number;
-  /** Whether every change has a `jobId`. */
-  readonly areJobs: boolean;
+  /** Whether every change is a job, a schedule or a delay that is retried if the outcome is unknown. */
+  readonly isSafeToRetry: boolean;
   /** A quota must not delay the request beyond this time, on the `performance.now()` clock. */
   readonly latestMs: number;
   /** Aborted once no caller waits for the response. */
@@ -245,7 +245,7 @@ export class ChangeQueue<
         ...target,
         retryAgeMs: retryAgeOf(open),
         timeoutMs,
-        areJobs: open.every(hasJobId),
+        isSafeToRetry: open.every(isSafeToRetry),
         latestMs: Math.min(...open.map(latestMsOf)),
         signal,
       });
@@ -332,6 +332,12 @@ function abandonmentOf(batch: readonly Waiting[]): { signal?: AbortSignal; relea
 
 function hasJobId({ change }: Waiting): boolean {
   return change.jobId !== undefined;
+}
+
+/** A retry can have another result: a cancellation may find nothing, and a `dedupeId` may match its own record. */
+function isSafeToRetry({ change, isIdempotent }: Waiting): boolean {
+  if (change.jobId !== undefined) return true;
+  return isIdempotent && change.cancel !== true && change.dedupeId === undefined;
 }
 
 function latestMsOf({ maybeAppliedMs, retryUntilMs }: Waiting): number {

@@ -41,6 +41,8 @@ export interface CallToken {
   get(): Promise<string>;
   /** Call this when the server responds. */
   accepted(): void;
+  /** Whether a new call would send the same token, without starting a renewal. */
+  isCurrent(): boolean;
   /** Call this with the call's error. Returns the error to act on, which is retryable if another token may help. */
   failed(error: ProglogError): ProglogError;
 }
@@ -139,7 +141,12 @@ export class TokenSource {
       const isRejection = error.code === "UNAUTHENTICATED" && isTokenRejected(error);
       return isRejection ? this.#rejected(sent, isReplacement, error) : error;
     };
-    return { get, accepted, failed };
+    const isCurrent = (): boolean => {
+      const held = this.#held;
+      if (held === undefined || held.token !== sent || held.isRejected) return false;
+      return this.#clock.now() < held.renewAtMs;
+    };
+    return { get, accepted, isCurrent, failed };
   }
 
   #isUsable(): boolean {

@@ -13,8 +13,22 @@ export const produceGroupBytesMax: number = 256 * KiB;
  * leader change.
  */
 export const produceGroupsMs = 5_000;
-/** A `ProduceGroups` stream without pending requests is closed after this time, so that the process can exit. */
-export const produceGroupsIdleMs = 100;
+/**
+ * How long the client keeps an idle stream for later calls. It must stay below `freezeMsMin`, so that a thawed process
+ * uses no stream of a connection that the server has dropped.
+ */
+export const streamIdleMs = 5_000;
+/**
+ * Calls that are less than this far apart count as a burst. Calls that need a trace, and appends that are unsafe to
+ * retry, use a stream only then.
+ */
+export const streamBurstMs = 100;
+/** The number of idle streams that the client keeps for each method after a burst. */
+export const idleStreamsMax = 4;
+/** A stream is not reused after this time, so that a load balancer can move the client's calls. */
+export const streamAgeMsMax = 30_000;
+/** If a server or a proxy does not support a method's stream, the client makes unary calls for this long. */
+export const streamFallbackMs = 60_000;
 /**
  * If the servers do not support transient producers, the client waits this long before it tries one again. Meanwhile
  * `produce()` sends batches without a producer id, epoch and sequence.
@@ -53,11 +67,6 @@ export const produceIdleMsMax = 60_000;
  */
 export const freezeCheckIntervalMs = 2_000;
 export const freezeMsMin = 9_000;
-/**
- * If `Work` calls with results are less than this far apart, the client sends them over a stream instead of as unary
- * calls. The stream closes after being idle for the same time.
- */
-export const workStreamIdleMs = 100;
 /** While the event loop is blocked, leases are extended for at most this multiple of their duration. */
 export const blockedLeasesMax = 10;
 /** How many times per lease duration the lease thread checks whether a worker's leases need an extension. */

@@ -2,6 +2,9 @@ import { backoffMs, describeValue, invalid, isTokenEnded, pause, ProglogError } 
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
+/** The `details.reason` of the error for a request whose stream broke after it had been idle. */
+export const STREAM_CLOSED_REASON = "stream-closed";
+
 /** How a client retries. */
 export interface RetryPolicy {
   /**
@@ -83,6 +86,8 @@ export class Backoff {
     if (isRoutine) this.reset();
     this.#failures += 1;
     if (isRoutine || error.code === "NOT_LEADER") return false;
+    // The retry uses no idle stream, so its failure counts.
+    if (error.details["reason"] === STREAM_CLOSED_REASON) return false;
     this.#counted += 1;
     return this.#counted >= this.#policy.attemptsMax;
   }

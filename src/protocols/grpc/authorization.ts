@@ -168,12 +168,17 @@ class RevocableStream extends InterceptedCall {
    * Ends the stream with the error. The status is queued behind earlier messages, so a client that does not read could
    * keep the stream open. The stream is therefore reset after `revokedLingerMs`. If only its token has ended, the
    * requests that have begun first get their responses, for as long as a shutdown would wait for them.
+   *
+   * So do those of a pooled stream, which stands for separate calls. It ends without the error, because its next
+   * request may be for a topic that is still allowed.
    */
   #revoke(error: ProglogError): void {
-    const { stream, stopReading } = this.#open;
-    const isGraceful = stopReading !== undefined && isAboutToken(error);
+    const { stream, stopReading, pooled } = this.#open;
+    const stopsReading = stopReading !== undefined && isAboutToken(error);
+    const isGraceful = stopsReading || pooled !== undefined;
     const { code, message, details } = error;
-    if (isGraceful) stopReading(new ProglogError(code, message, { details, notAppended: true }));
+    if (stopsReading) stopReading(new ProglogError(code, message, { details, notAppended: true }));
+    else if (pooled !== undefined) pooled.end();
     else super.sendStatus(statusOf(error));
     const timer = setTimeout(
       () => stream.close(constants.NGHTTP2_CANCEL),

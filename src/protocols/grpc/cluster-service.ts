@@ -1,21 +1,27 @@
 import type { handleUnaryCall } from "@grpc/grpc-js";
 import { CONTROL_METHODS } from "#api/codecs";
+import type { JobStreamName } from "#api/codecs";
 import { DEFAULT_TOPIC } from "#base";
 import type { Observer, ProglogError } from "#base";
 import { mapMethods, METHODS } from "#api/methods";
 import type { ControlMethodName } from "#api/methods";
 import { callMethod } from "#server/service";
 import type { MethodHost } from "#server/service";
-import { signalOf, statusWith, unary } from "./calls.ts";
+import { CallStream, held, scopeOf } from "./call-stream.ts";
+import type { RequestScope } from "./call-stream.ts";
+import { statusWith, unaryCounted } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import { clientOf, openCallOf, senderOf } from "./open-call.ts";
+import type { DuplexCall } from "./produce-call.ts";
+import { RequestStreams } from "./request-streams.ts";
 
 type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffer>>>;
 
-/** The methods of `cluster.v1.Cluster` over one cluster. */
+/** The methods of `cluster.v1.Cluster` and `cluster.v1.JobStreams` over one cluster. */
 export class ClusterService {
   readonly #host: MethodHost;
   readonly #statusOf: StatusOf;
+  readonly #streams = new RequestStreams();
   #stopped: ProglogError | undefined;
 
   constructor(host: MethodHost, observer: Observer) {
@@ -25,33 +31,53 @@ export class ClusterService {
 
   /** The implementation of `CLUSTER_METHODS` for `server.addService`. */
   handlers(): Handlers {
-    return mapMethods((name) => this.#handlerFor(name));
+    return mapMethods((name) =>
+      unaryCounted(this.#statusOf, (request, call) => this.#respond(name, request, scopeOf(call))),
+    );
   }
 
-  /** Rejects further changes. `GetStatus` is still served. */
+  /** The implementation of `JOB_STREAM_METHODS`. */
+  streamHandlers(): Record<JobStreamName, (call: DuplexCall) => void> {
+    const streaming = (name: "WaitForJobs" | "GetJob") => (call: DuplexCall) => {
+      const stream = new CallStream(call, {
+        respond: async (request, scope) => {
+          const response = await this.#respond(name, request, scope);
+          // For a unary call, an interceptor checks this.
+          const rejection = openCallOf(call)?.access?.rejectionAfterWait();
+          if (rejection !== undefined) throw rejection;
+          return response;
+        },
+        onlyWaits: METHODS[name].longPoll === true,
+        statusOf: this.#statusOf,
+        onClose: this.#streams.onClose,
+      });
+      this.#streams.add(call, stream);
+    };
+    return { WaitForJobsStream: streaming("WaitForJobs"), GetJobStream: streaming("GetJob") };
+  }
+
+  /** Rejects further changes, and ends the streams. `GetStatus` is still served. */
   stop(error: ProglogError): void {
     this.#stopped = error;
+    this.#streams.stop(error);
   }
 
-  #handlerFor<Name extends ControlMethodName>(name: Name): Handlers[Name] {
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- it ties the codec to the handler
+  async #respond<Name extends ControlMethodName>(
+    name: Name,
+    bytes: Buffer,
+    scope: RequestScope,
+  ): Promise<Buffer> {
+    if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
     const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
-    return unary(this.#statusOf, async (bytes, call) => {
-      if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
-      const access = openCallOf(call)?.access;
-      const request = decodeRequest(bytes);
-      const result = await callMethod(
-        this.#host,
-        name,
-        request,
-        access,
-        signalOf(call),
-        senderOf(call),
-      );
-      const response = encodeResponse(result);
-      if (METHODS[name].returnsRecords) {
-        clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);
-      }
-      return response;
-    });
+    const { call, signal } = scope;
+    const access = openCallOf(call)?.access;
+    const request = decodeRequest(bytes);
+    const result = await callMethod(this.#host, name, request, access, signal(), senderOf(call));
+    const response = encodeResponse(result);
+    if (METHODS[name].returnsRecords) {
+      clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);
+    }
+    return held(scope, response);
   }
 }

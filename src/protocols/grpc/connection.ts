@@ -1,10 +1,12 @@
 import type { Http2Session } from "node:http2";
 import type { Duplex } from "node:stream";
-import { CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
+import { CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS } from "#api/codecs";
 import { ResponseSlots } from "#server/service";
 import type { Account, Caller } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
+import { IdleStreams } from "./pooled-stream.ts";
+import type { PooledStream } from "./pooled-stream.ts";
 
 /** The cumulative counts of a connection's bytes, request chunks and calls. */
 interface Traffic {
@@ -66,10 +68,11 @@ export class GrpcConnection {
    * count as waste.
    */
   readonly throttledCalls: Set<ThrottledCall> = new Set();
+  readonly idleStreams: IdleStreams = new IdleStreams();
   #session: Http2Session | undefined;
   #calls = 0;
   #openCalls = 0;
-  /** Consecutive checks without an open call. */
+  /** Consecutive checks without an open call, other than idle streams. */
   #unusedChecks = 0;
   /** Open calls that must get their response before the connection is closed. */
   #awaited = 0;
@@ -135,9 +138,15 @@ export class GrpcConnection {
    */
   dismiss(): void {
     this.#isDismissed = true;
+    this.idleStreams.close();
     if (this.#awaited > 0) return;
     if (this.#session === undefined) this.socket.destroy();
     else this.#session.close();
+  }
+
+  /** Counts a request on a stream that may have been idle. */
+  use(stream: PooledStream): void {
+    if (this.idleStreams.delete(stream)) this.#unusedChecks = 0;
   }
 
   /** Counts a chunk of a request. */
@@ -169,7 +178,7 @@ export class GrpcConnection {
   /** Called at a fixed interval. Returns the reason if the connection must be closed. */
   check(): string | undefined {
     this.#resume();
-    this.#unusedChecks = this.#openCalls === 0 ? this.#unusedChecks + 1 : 0;
+    this.#unusedChecks = this.#openCalls === this.idleStreams.size ? this.#unusedChecks + 1 : 0;
     this.#resets = Math.max(0, this.#resets - limits.resetsPerCheck);
     for (const call of this.throttledCalls) {
       this.#data += call.holdUnread();
@@ -291,7 +300,7 @@ const UNREPEATABLE: ReadonlySet<string> = new Set([
   ...[LOG_METHODS.ProduceBatches, LOG_METHODS.CreateProducer, LOG_METHODS.Schedule].map(pathOf),
   ...[LOG_METHODS.ProduceAll, LOG_METHODS.Work, LOG_METHODS.WorkStream].map(pathOf),
   pathOf(LOG_METHODS.ScheduleStream),
-  ...Object.values(CLUSTER_METHODS).map(pathOf),
+  ...Object.values({ ...CLUSTER_METHODS, ...JOB_STREAM_METHODS }).map(pathOf),
 ]);
 
 function pathOf({ path }: { readonly path: string }): string {

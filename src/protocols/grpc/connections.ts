@@ -320,8 +320,10 @@ export class GrpcConnections {
 
   #check(): void {
     const nowMs = this.#clock.monotonic();
+    const { areCallsScarce } = this.#meter;
     for (const connection of this.#connections) {
       const reason = connection.check();
+      connection.idleStreams.check(areCallsScarce);
       if (reason !== undefined && !connection.account.isClosed) {
         connection.account.close();
         this.#reject(connection, reason);

@@ -38,6 +38,8 @@ import {
   targetOf,
 } from "#server/service";
 import type { PartitionReader, TailFormat, Tails, WorkCalls } from "#server/service";
+import { CallStream, scopeOf } from "./call-stream.ts";
+import type { CallStreamOptions } from "./call-stream.ts";
 import {
   CallOrigin,
   counted,
@@ -58,11 +60,12 @@ import { ProduceGroupsCall } from "./produce-groups.ts";
 import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
+import { RequestStreams } from "./request-streams.ts";
 import { spanOf } from "./watched-call.ts";
-import { handleSchedule, handleWork, WorkStream } from "./work.ts";
+import { handleSchedule, handleWork } from "./work.ts";
 
 type ReadCall = ServerWritableStream<Buffer, Buffer>;
-type RequestStream = ProduceStream | ProduceGroupsCall | WorkStream;
+type Respond = CallStreamOptions["respond"];
 
 export interface LogServiceOptions {
   readonly observer: Observer;
@@ -80,7 +83,7 @@ export class LogService {
   readonly #name: string;
   readonly #work: WorkCalls;
   readonly #serversAt: LogServiceOptions["serversAt"];
-  readonly #requestStreams = new Set<RequestStream>();
+  readonly #streams = new RequestStreams();
   #stopped: ProglogError | undefined;
 
   constructor(tails: Tails, options: LogServiceOptions) {
@@ -97,10 +100,14 @@ export class LogService {
     const records = recordAppends(topics);
     const batches = batchAppends(topics);
     const statusOf = this.#statusOf;
-    const onClose = (stream: RequestStream): void => void this.#requestStreams.delete(stream);
+    const { onClose } = this.#streams;
+    const schedule: Respond = (request, scope) => handleSchedule(this.#work, request, scope);
+    const work: Respond = (request, scope) => handleWork(this.#work, request, scope);
+    const calling = (respond: Respond) => (call: DuplexCall) =>
+      this.#streams.add(call, new CallStream(call, { respond, statusOf, onClose }));
     const inFlight = inFlightAppendsOf(topics);
     const producing = (appends: AppendMethod) => (call: DuplexCall) =>
-      this.#track(call, new ProduceStream(call, { appends, inFlight, statusOf, onClose }));
+      this.#streams.add(call, new ProduceStream(call, { appends, inFlight, statusOf, onClose }));
     const consuming = (format: TailFormat) => (call: ReadCall) =>
       consumeStream(this.#tails, call, { format, statusOf });
     return {
@@ -120,7 +127,10 @@ export class LogService {
       ProduceStream: producing(records),
       ProduceBatches: producing(batches),
       ProduceGroups: (call: DuplexCall) =>
-        this.#track(call, new ProduceGroupsCall(call, { topics, inFlight, statusOf, onClose })),
+        this.#streams.add(
+          call,
+          new ProduceGroupsCall(call, { topics, inFlight, statusOf, onClose }),
+        ),
       Consume: unaryCounted(statusOf, (request, call) => {
         this.#checkOpen();
         const signal = lazySignalOf(call);
@@ -151,18 +161,10 @@ export class LogService {
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
-      Schedule: unary(statusOf, (request, call) => handleSchedule(this.#work, request, call)),
-      ScheduleStream: (call: DuplexCall) =>
-        this.#track(
-          call,
-          new WorkStream(call, { method: "Schedule", work: this.#work, statusOf, onClose }),
-        ),
-      Work: unaryCounted(statusOf, (request, call) => handleWork(this.#work, request, call)),
-      WorkStream: (call: DuplexCall) =>
-        this.#track(
-          call,
-          new WorkStream(call, { method: "Work", work: this.#work, statusOf, onClose }),
-        ),
+      Schedule: unaryCounted(statusOf, (request, call) => schedule(request, scopeOf(call))),
+      ScheduleStream: calling(schedule),
+      Work: unaryCounted(statusOf, (request, call) => work(request, scopeOf(call))),
+      WorkStream: calling(work),
     };
   }
 
@@ -173,19 +175,11 @@ export class LogService {
   stop(error: ProglogError): void {
     this.#stopped = error;
     this.#work.stop(error);
-    for (const stream of this.#requestStreams) stream.stop(error);
+    this.#streams.stop(error);
   }
 
   #checkOpen(): void {
     if (this.#stopped !== undefined) throw this.#stopped;
-  }
-
-  /** Registers a stream so that `stop` can end it. The stream's `onClose` callback unregisters it. */
-  #track(call: DuplexCall, stream: RequestStream): void {
-    const open = openCallOf(call);
-    if (open !== undefined) open.stopReading = (error) => stream.stop(error);
-    this.#requestStreams.add(stream);
-    if (this.#stopped !== undefined) stream.stop(this.#stopped);
   }
 
   async #produceAll(bytes: Buffer, call: UnaryCall): Promise<Buffer> {

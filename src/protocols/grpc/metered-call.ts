@@ -1,5 +1,5 @@
 import { Metadata, status as grpcStatus } from "@grpc/grpc-js";
-import { CLUSTER_METHODS, LOG_METHODS, toServiceError } from "#api/codecs";
+import { CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS, toServiceError } from "#api/codecs";
 import { RECORD_METHOD_NAMES } from "#api/methods";
 import { ProglogError, THROTTLE_HEADER, THROTTLED_REASON, throttleNotice, withFields } from "#base";
 import { QuotaTurn } from "#server/service";
@@ -24,6 +24,7 @@ const QUOTA_KEYS: ReadonlyMap<string, QuotaKey> = new Map([
     CLUSTER_METHODS[name].path,
     "consumer_byte_rate",
   ]),
+  [JOB_STREAM_METHODS.GetJobStream.path, "consumer_byte_rate"],
 ]);
 
 /** Counts the calls in the client table, and delays those that exceed a quota. */

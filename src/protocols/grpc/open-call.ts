@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
-import { LOG_METHODS } from "#api/codecs";
-import { CLIENT_ID_HEADER, decodeClientId, THROTTLE_HEADER } from "#base";
+import { JOB_STREAM_METHODS, LOG_METHODS } from "#api/codecs";
+import { CLIENT_ID_HEADER, decodeClientId, POOLED_HEADER, THROTTLE_HEADER } from "#base";
 import type { ProglogError, Sender } from "#base";
 import { headersCost, Holding, isLargeRequest } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable } from "#server/service";
@@ -9,6 +9,7 @@ import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
+import type { PooledStream } from "./pooled-stream.ts";
 
 /**
  * The heap memory that HTTP/2, grpc-js and this server use per call. Headers are charged separately. Including typical
@@ -46,6 +47,10 @@ export class OpenCall extends Holding {
   isReadPending = false;
   /** grpc-js's parser of this call's messages. */
   decoder: MessageDecoder | undefined;
+  /** Set by `allowPooling`, if the client has sent `POOLED_HEADER`. */
+  pooled: PooledStream | undefined;
+  #wantsPooling = false;
+  #responses = 0;
   readonly #requests: RequestMeter;
   #clientId = "";
   #userAgent = "";
@@ -69,6 +74,7 @@ export class OpenCall extends Holding {
       const name = rawHeaders[at];
       if (name === CLIENT_ID_HEADER) this.#clientId = decodeClientId(rawHeaders[at + 1]);
       else if (name === THROTTLE_HEADER) this.wantsNotices = true;
+      else if (name === POOLED_HEADER) this.#wantsPooling = true;
       else if (name === "user-agent") this.#userAgent = rawHeaders[at + 1] ?? "";
     }
   }
@@ -111,6 +117,7 @@ export class OpenCall extends Holding {
   /** Counts a chunk of a request. */
   received(chunk: Buffer): void {
     this.connection.received(chunk.length);
+    if (this.pooled !== undefined) this.connection.use(this.pooled);
     const requests = this.#requests;
     const { begunCount } = requests;
     this.hold(requests.take(chunk));
@@ -139,6 +146,25 @@ export class OpenCall extends Holding {
     if (!this.awaitsTurn) return;
     this.connection.throttledCalls.add(this);
     this.#holdBuffer();
+  }
+
+  /** For a stream with one response to each request. Its handler must then call `responded` after each response. */
+  allowPooling(stream: PooledStream): void {
+    if (this.#wantsPooling) this.pooled = stream;
+  }
+
+  responded(): void {
+    // The meter also counts the requests that the handler has not seen, such as those that a quota delays.
+    const isIdle = ++this.#responses === this.#requests.begunCount;
+    if (!isIdle || this.pooled === undefined) return;
+    this.access?.forgetTopic();
+    this.connection.idleStreams.add(this.pooled);
+  }
+
+  override end(): void {
+    super.end();
+    if (this.pooled !== undefined) this.connection.idleStreams.delete(this.pooled);
+    this.pooled = undefined;
   }
 }
 
@@ -201,7 +227,7 @@ const PREFIX_BYTES = 5;
 
 /** Methods with a stream of requests, whose messages are processed one by one. */
 const REQUEST_STREAM_PATHS: ReadonlySet<string> = new Set(
-  Object.values(LOG_METHODS)
+  Object.values({ ...LOG_METHODS, ...JOB_STREAM_METHODS })
     .filter(({ requestStream }) => requestStream)
     .map(({ path }) => path),
 );

@@ -25,7 +25,7 @@ export class ProduceGroupsCall {
   readonly #grpcCall: DuplexCall;
   readonly #call: ProduceCall;
   readonly #options: ProduceGroupsOptions;
-  /** The error that made the server stop reading the stream; undefined if the client ended the stream. */
+  /** The error that made the server stop reading the stream, if any. */
   #error: ProglogError | undefined;
 
   constructor(call: DuplexCall, options: ProduceGroupsOptions) {
@@ -36,10 +36,11 @@ export class ProduceGroupsCall {
       onEnd: () => this.#endIfDrained(),
       onClose: () => options.onClose(this),
     });
+    openCallOf(call)?.allowPooling({ end: () => this.stop() });
   }
 
   /** Stops reading the stream. Request groups that were already received still get their responses. */
-  stop(error: ProglogError): void {
+  stop(error?: ProglogError): void {
     if (!this.#call.isOpen) return;
     this.#error = error;
     this.#call.stopReading();
@@ -78,6 +79,7 @@ export class ProduceGroupsCall {
     this.#call.release(bytes);
     if (this.#call.isClosed) return;
     this.#call.respond(bytes, encodeProduceGroupResult(result));
+    openCallOf(this.#grpcCall)?.responded();
     if (this.#call.isOpen) this.#call.readOrHold();
     else this.#endIfDrained();
   }

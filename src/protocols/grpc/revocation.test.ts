@@ -13,6 +13,8 @@ import {
   take,
 } from "../../../test/support/log-server.ts";
 import { ServedLog } from "../../../test/support/served-log.ts";
+import { connect as connectClient } from "../../clients/node/index.ts";
+import { Connection } from "../../clients/node/connection/connection.ts";
 import * as api from "#api/codecs";
 import { ProglogError } from "#base";
 import { Gate } from "../../server/service/access/gate.ts";
@@ -119,6 +121,20 @@ describe("a permission that is revoked, over gRPC", () => {
     whim.revoke();
     await log.commit();
     assert.equal(api.decodeProduceResponse(await produced).baseOffset, 0);
+  });
+
+  test("the client's pooled stream responds to its append, and the next one is denied", async (t) => {
+    const whim = new Whim();
+    const log = await ServedLog.start();
+    await using server = await LogServer.start(log, { gate: whim.gate });
+    await using client = connectClient(`127.0.0.1:${server.port}`);
+    const opened = t.mock.method(Connection.prototype, "pooled").mock;
+    await client.produce({ value: "unary" });
+    log.onAppend = () => whim.revoke();
+    assert.equal((await client.produce({ value: "under way" })).offset, 1);
+    assert.equal(opened.callCount(), 1);
+    await assert.rejects(client.produce({ value: "too late" }), DENIED);
+    assert.equal(log.highWatermark, 2);
   });
 
   test("a read that waits for its record does not get it", async () => {

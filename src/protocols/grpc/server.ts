@@ -2,7 +2,7 @@ import type { ServerInterceptor } from "@grpc/grpc-js";
 import type { Http2Server } from "node:http2";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
-import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
+import { BACKUP_METHODS, CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS } from "#api/codecs";
 import { shutdownError, silentObserver } from "#base";
 import type { CallObserver, Observer, ServerStatus } from "#base";
 import type { StreamReceiver } from "#protocols/http";
@@ -123,6 +123,7 @@ export class GrpcServer implements AsyncDisposable {
         observer,
       );
       services.addService(CLUSTER_METHODS, this.#cluster.handlers());
+      services.addService(JOB_STREAM_METHODS, this.#cluster.streamHandlers());
     }
     if (options.backups !== undefined) {
       this.#backups = new BackupService(options.backups, observer);

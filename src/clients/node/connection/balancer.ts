@@ -215,6 +215,7 @@ export class ClusterBalancer implements LoadBalancer {
       {
         isAsking,
         leader,
+        latestLeader: () => this.#leader(),
         followers,
         all,
         rack: this.#rack,

@@ -10,7 +10,13 @@ import {
   Metadata,
 } from "@grpc/grpc-js";
 import { context, propagation, type TextMapSetter } from "@opentelemetry/api";
-import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api/codecs";
+import {
+  fromServiceError,
+  GRPC_STATUS,
+  type JobStreamName,
+  type LogMethodName,
+  METHODS,
+} from "#api/codecs";
 import {
   abortError,
   basicAuthorization,
@@ -24,6 +30,7 @@ import {
   misconfigured,
   onAbort,
   type PasswordOptions,
+  POOLED_HEADER,
   ProglogError,
   THROTTLE_HEADER,
   type TokenOptions,
@@ -51,6 +58,7 @@ import {
 import { USE_RPC_PORT } from "./connect-problem.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
 import { RACK_OPTION } from "./local-rack.ts";
+import { PooledStream, type StreamParts } from "./pooled-stream.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { fitReadAhead } from "./read-ahead.ts";
 import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
@@ -61,6 +69,7 @@ import {
   RENEWED_OPTION,
   TOKENS_OPTION,
 } from "./server-connection.ts";
+import { StreamPool } from "./stream-pool.ts";
 import { takeNotices, ThrottledTime, throttleMsOf } from "./throttling.ts";
 import { TlsFiles } from "./tls-files.ts";
 import { tokenFileSupply } from "./token-file.ts";
@@ -102,6 +111,8 @@ export interface UnaryOptions extends CallOptions {
   readonly route?: Route;
   /** The call must end by this time on the `performance.now()` clock, even if a quota delays it. */
   readonly latestMs?: number | undefined;
+  /** Whether the caller retries after an unknown outcome. The call may then use its method's stream, if there is one. */
+  readonly isSafeToRetry?: boolean;
 }
 
 /** Read-only calls with short responses. They switch to another server instead of waiting for one that hangs. */
@@ -115,6 +126,14 @@ const THROTTLED: Readonly<Partial<Record<string, "appends" | "reads">>> = {
   Consume: "reads",
   Search: "reads",
   ...Object.fromEntries(RECORD_METHOD_NAMES.map((name) => [name, "reads"] as const)),
+};
+
+/** The streams that can carry the calls of unary methods. */
+const STREAMS: Readonly<Partial<Record<string, LogMethodName | JobStreamName>>> = {
+  Work: "WorkStream",
+  Schedule: "ScheduleStream",
+  WaitForJobs: "WaitForJobsStream",
+  GetJob: "GetJobStream",
 };
 
 /** Set at most one of `tls` and `credentials`. Without either, a password or a token, the connection is plaintext. */
@@ -160,6 +179,7 @@ export class Connection {
   readonly #files: TlsFiles | undefined;
   readonly #cancels = new Set<() => void>();
   readonly #backgroundCancels = new Set<() => void>();
+  readonly #pools = new Map<string, StreamPool>();
   #closed = false;
   #isChannelClosed = false;
 
@@ -265,11 +285,44 @@ export class Connection {
     before.close();
   }
 
-  /**
-   * A call with one response, which fails after `timeoutMs`. The deadline of a gRPC call cannot be extended. So if a
-   * quota would delay the call beyond it, the server rejects the call, and this method repeats it with more time.
-   */
+  /** A call with one response, which fails after `timeoutMs`. Time for which a quota delays it does not count. */
   unary<T>(
+    name: LogMethodName | ControlMethodName,
+    request: Buffer,
+    decode: (bytes: Uint8Array) => T,
+    options: UnaryOptions,
+  ): Promise<T> {
+    const unary = (): Promise<T> => this.#throttledUnary(name, request, decode, options);
+    const pool = options.isSafeToRetry === true ? this.#poolOf(name) : undefined;
+    if (pool === undefined) return unary();
+    return pool.call(request, options, (bytes) => decodeServerResponse(decode, bytes), unary);
+  }
+
+  /** Ends the idle streams of a unary method that will not be called soon. */
+  endIdleStreams(name: LogMethodName): void {
+    this.#pools.get(name)?.endIdle();
+  }
+
+  #poolOf(name: string): StreamPool | undefined {
+    const known = this.#pools.get(name);
+    const stream = STREAMS[name];
+    if (known !== undefined || stream === undefined) return known;
+    const direction = THROTTLED[name];
+    const pool = new StreamPool({
+      open: () => this.pooled(stream),
+      throttled: direction && this.throttled[direction],
+      errorOf: (caught) => this.errorOf(caught),
+      timeoutMessage: (waitedMs, call) => this.timeoutMessage(waitedMs, call),
+    });
+    this.#pools.set(name, pool);
+    return pool;
+  }
+
+  /**
+   * The deadline of a gRPC call cannot be extended. So if a quota would delay the call beyond it, the server rejects
+   * the call, and this method repeats it with more time.
+   */
+  #throttledUnary<T>(
     name: LogMethodName | ControlMethodName,
     request: Buffer,
     decode: (bytes: Uint8Array) => T,
@@ -387,6 +440,18 @@ export class Connection {
 
   /** A call with streams in both directions. It emits `throttled` like `readStream`. */
   duplex(name: LogMethodName | "Backup"): OpenCall<DuplexCall> {
+    const { call, release } = this.#duplex(name, this.#streamMetadata());
+    return { call, release };
+  }
+
+  /** Like `duplex`, for a stream that stays open between requests. */
+  pooled(name: LogMethodName | JobStreamName): PooledStream {
+    const metadata = this.#streamMetadata();
+    metadata.set(POOLED_HEADER, "1");
+    return new PooledStream(this.#duplex(name, metadata));
+  }
+
+  #duplex(name: LogMethodName | JobStreamName | "Backup", metadata: Metadata): StreamParts {
     this.#assertOpen();
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
     const routing: Routing = { onAbandoned: () => void call.destroy(abandonedError(call)) };
@@ -398,18 +463,18 @@ export class Connection {
         token?.accepted();
         return responseDeserialize(message);
       },
-      setRouting(this.#streamMetadata(), routing),
+      setRouting(metadata, routing),
       withToken({}, token),
     );
     takeNotices(call, (ms) => {
       routing.heard?.();
-      this.throttled.appends.add(ms);
+      this.throttled[name === "GetJobStream" ? "reads" : "appends"].add(ms);
       call.emit("throttled", ms);
     });
     // Only streams to the leader get a `data` listener. It switches a stream to flowing mode, which would defeat the
     // backpressure that the other streams rely on.
     if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
-    return { call, release: this.#trackStream(call, token) };
+    return { call, release: this.#trackStream(call, token), routing, token };
   }
 
   /** Cancels the running calls and rejects new ones, with `CLOSED`. Background calls continue. */

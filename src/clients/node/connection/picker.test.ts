@@ -15,6 +15,7 @@ function complaintsAfter(reason: string): string[] {
     {
       isAsking: false,
       leader: undefined,
+      latestLeader: () => undefined,
       followers: [server],
       all: [server],
       rack: {

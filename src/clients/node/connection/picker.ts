@@ -19,6 +19,8 @@ export interface Servers {
   /** True while the client is waiting for its first server list, and a `GetServers` request is possible. */
   readonly isAsking: boolean;
   readonly leader: ServerConnection | undefined;
+  /** The leader at the time of the call, which can be later than the snapshot. */
+  readonly latestLeader: () => ServerConnection | undefined;
   /** The voters other than the leader. */
   readonly followers: readonly ServerConnection[];
   readonly all: readonly ServerConnection[];
@@ -78,13 +80,20 @@ export class ClusterPicker implements experimental.Picker {
     }
     let untrack: (() => void) | undefined;
     let watched: WatchedCall | undefined;
+    const setIdle = (isIdle: boolean): void => {
+      watched?.ended();
+      watched = isIdle ? undefined : this.#servers.watch.track(choice, routing?.onAbandoned);
+    };
     const onCallStarted = (): void => {
       if (route !== "leader") {
         untrack = this.#servers.health.track(choice, routing?.onUnready);
         return;
       }
-      watched = this.#servers.watch.track(choice, routing?.onAbandoned);
-      if (routing !== undefined) routing.heard = watched.heard;
+      setIdle(false);
+      if (routing === undefined) return;
+      routing.heard = () => watched?.heard();
+      routing.setIdle = setIdle;
+      routing.isCurrent = () => this.#isCurrent(choice);
     };
     const onCallEnded: PickResult["onCallEnded"] = (code, _details, trailers) => {
       untrack?.();
@@ -119,6 +128,13 @@ export class ClusterPicker implements experimental.Picker {
       if (leader?.isReady === true && this.#isPreferred(leader)) return leader;
     }
     return this.#any();
+  }
+
+  /** Without a leader that can be reached, any server will do, because it forwards the call. */
+  #isCurrent(server: ServerConnection): boolean {
+    const leader = this.#servers.latestLeader();
+    const hasLeader = leader !== undefined && !leader.isLeaving && isReadyOrPending(leader);
+    return hasLeader ? server === leader : !server.isLeaving;
   }
 
   #any(): ServerConnection | "wait" | "none" {

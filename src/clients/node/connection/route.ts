@@ -1,5 +1,5 @@
 import type { Metadata } from "@grpc/grpc-js";
-import { LOG_SERVICE } from "#api/codecs";
+import { JOB_STREAMS_SERVICE, LOG_SERVICE } from "#api/codecs";
 
 /** The servers that a call may go to. */
 export type Route = "leader" | "follower" | "any";
@@ -16,6 +16,7 @@ export const ROUTE_KEY = "proglog.route";
  */
 export function routeOf(path: string): Route {
   const [, service, method = ""] = path.split("/");
+  if (service === JOB_STREAMS_SERVICE) return "leader";
   if (service !== LOG_SERVICE) return "any";
   if (method.startsWith("Produce") || method === "CreateProducer" || method.startsWith("Work")) {
     return "leader";
@@ -35,6 +36,10 @@ export interface Routing {
   readonly onAbandoned?: (() => void) | undefined;
   /** Set by the picker on the `leader` route. A stream calls it for each response, to show that its server is alive. */
   heard?: () => void;
+  /** Set by the picker on the `leader` route. An idle stream awaits no response, so it causes no health checks. */
+  setIdle?: (isIdle: boolean) => void;
+  /** Set by the picker on the `leader` route. False once new calls prefer another server. */
+  isCurrent?: () => boolean;
   /** Set by the picker. Makes subsequent calls avoid this call's server. */
   avoidServer?: () => void;
   /** Set by the picker on the `follower` route. Whether a new call would go to the client's rack, unlike this one. */

@@ -21,22 +21,18 @@ import {
   type WorkerPorts,
 } from "#clients/core";
 import { inBytes } from "../arguments.ts";
-import { type Connection, decodeServerResponse } from "../connection/connection.ts";
+import type { Connection } from "../connection/connection.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 import { startHandlerSpan } from "./handler-span.ts";
 import { heldByOldServer } from "./held-by-old-server.ts";
 import { leaseKeepersOf } from "./lease-keeper.ts";
-import { WorkStreams } from "./work-streams.ts";
 
 /** The consumers of a client. Their calls do not count towards the client's concurrency limits. */
 export class ClientConsumers {
   readonly #connection: Connection;
   readonly ports: WorkerPorts;
   readonly #running = new Set<RunningConsumer>();
-  readonly #streams: WorkStreams;
-  #resultsSentAtMs = -Infinity;
   #isClosing = false;
   #afterLast: (() => void) | undefined;
 
@@ -48,7 +44,6 @@ export class ClientConsumers {
     priorities: PriorityTopics,
   ) {
     this.#connection = connection;
-    this.#streams = new WorkStreams(connection);
     this.ports = {
       work: (request, signal) =>
         priorities.work(request, signal, (placed) => this.#work(placed, signal)),
@@ -102,31 +97,21 @@ export class ClientConsumers {
       release();
       this.#running.delete(consumer);
       if (this.areRunning) return;
-      this.#streams.endIdle();
+      this.#connection.endIdleStreams("Work");
       this.#afterLast?.();
     };
   }
 
   #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
     const bytes = encodeWorkRequest(request);
+    const timeoutMs = request.waitMs + baseLimits.workTimeoutMs;
+    // A closing worker does not retry its last calls, which have no results and ask for no leases.
+    const isSafeToRetry = request.results.length > 0 || request.maxLeases > 0;
+    const options = { signal, timeoutMs, isSafeToRetry };
     // Clear the trace context. A `Work` call covers many records, but would otherwise inherit the trace of whichever
     // handler finished last.
-    return context.with(ROOT_CONTEXT, async () => {
-      if (request.results.length > 0 && this.#followsClosely()) {
-        return decodeServerResponse(decodeWorkResponse, await this.#streams.call(bytes, signal));
-      }
-      const options = { signal, timeoutMs: request.waitMs + baseLimits.workTimeoutMs };
-      return this.#connection.unary("Work", bytes, decodeWorkResponse, options);
-    });
-  }
-
-  /**
-   * Call this for each `Work` call that carries results. Returns true if the previous such call was recent enough to
-   * justify a stream. For infrequent calls, opening a stream costs more than it saves.
-   */
-  #followsClosely(): boolean {
-    const beforeMs = this.#resultsSentAtMs;
-    this.#resultsSentAtMs = systemClock.monotonic();
-    return this.#resultsSentAtMs - beforeMs < limits.workStreamIdleMs;
+    return context.with(ROOT_CONTEXT, () =>
+      this.#connection.unary("Work", bytes, decodeWorkResponse, options),
+    );
   }
 }

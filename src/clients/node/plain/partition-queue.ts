@@ -234,6 +234,7 @@ export class PartitionQueue {
     this.#host.groups.send({
       request: batch.rejection === undefined ? batch.request() : batch.probe(),
       isUnary: trace !== undefined || isUrgent,
+      isSafeToRetry: true,
       trace,
       deadline,
       latestMs: isUrgent ? batch.stampedAtMs + limits.produceRememberedMs : undefined,

@@ -76,7 +76,7 @@ export class PlainAppends implements PartitionQueueHost {
       else this.#succeed(given, outcome);
     };
     const isUnary = isConditional || trace !== undefined;
-    this.groups.send({ request, isUnary, trace, deadline, signal, settle });
+    this.groups.send({ request, isUnary, isSafeToRetry: false, trace, deadline, signal, settle });
   }
 
   #succeed({ target, resolve }: ProduceCall, response: AppendResponse): void {

@@ -7,6 +7,7 @@ import {
   type DuplexCall,
   type OpenCall,
 } from "../connection/connection.ts";
+import type { PooledStream } from "../connection/pooled-stream.ts";
 import { Deadline } from "../connection/throttling.ts";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -27,6 +28,8 @@ export interface ProduceAttempt {
   readonly request: Buffer;
   /** Whether the attempt needs a unary call instead of the shared stream. */
   readonly isUnary: boolean;
+  /** Whether the append is retried if its outcome is unknown. Otherwise it must not use a `PooledStream`. */
+  readonly isSafeToRetry: boolean;
   /** The caller's context. Only a unary call can carry a trace. */
   readonly trace: CallerTrace;
   readonly deadline: Deadline;
@@ -46,6 +49,8 @@ interface Attempt {
 
 /** A stream, with the request groups that await a response. */
 interface OpenStream extends OpenCall<DuplexCall> {
+  /** Undefined if the stream was opened for appends that are unsafe to retry. It then ends with their burst. */
+  readonly pooled: PooledStream | undefined;
   /** When the stream is replaced. Not while it is throttled: calls on a new stream would overtake its backlog. */
   readonly expiry: Deadline;
   readonly groups: PendingMap<readonly Attempt[]>;
@@ -56,7 +61,7 @@ interface OpenStream extends OpenCall<DuplexCall> {
 
 /**
  * Sends `Produce` calls on a shared stream. Calls made in the same event loop turn are sent together and in order, so
- * that they share a batch and an fsync. A single call after an idle period is sent as a unary RPC instead.
+ * that they share a batch and an fsync. A single call after a long pause or an error is sent as a unary RPC.
  *
  * Each call succeeds or fails separately. If the stream breaks, the unanswered calls may or may not have been appended,
  * unless the server reported that it had responded to every request it received.
@@ -115,10 +120,11 @@ export class ProduceGroups {
   };
 
   #sendShared(queue: readonly Attempt[], nowMs: number): void {
+    const isSafeToRetry = queue.every(({ call }) => call.isSafeToRetry);
     const isAlone =
       queue.length === 1 &&
       this.#pendingCount === 1 &&
-      nowMs - this.#respondedAtMs > limits.produceGroupsIdleMs;
+      nowMs - this.#respondedAtMs > (isSafeToRetry ? limits.streamIdleMs : limits.streamBurstMs);
     if (isAlone || !this.#isKnown) {
       for (const attempt of queue) this.#sendAlone(attempt);
       return;
@@ -126,7 +132,7 @@ export class ProduceGroups {
     try {
       for (let from = 0; from < queue.length;) {
         const group = firstGroup(queue, from);
-        this.#send(this.#current(nowMs), group);
+        this.#send(this.#current(nowMs, isSafeToRetry), group);
         from += group.length;
       }
     } catch (caught) {
@@ -142,7 +148,8 @@ export class ProduceGroups {
     const timeoutMs = deadline.atMs - performance.now();
     attempt.state = "sent";
     const settle = (outcome: AppendOutcome): void => {
-      if (!attempt.call.isUnary) this.#respondedAtMs = performance.now();
+      const hasFailed = outcome instanceof ProglogError;
+      if (!attempt.call.isUnary) this.#respondedAtMs = hasFailed ? -Infinity : performance.now();
       this.#settle(attempt, outcome);
     };
     const { connection } = this.#calls;
@@ -158,11 +165,21 @@ export class ProduceGroups {
     for (const attempt of group) {
       attempt.state = "sent";
       const { signal } = attempt.call;
-      if (signal) attempt.forget = onAbort(signal, (error) => this.#settle(attempt, error));
+      if (signal) {
+        attempt.forget = onAbort(signal, (error) => this.#abandon(stream, attempt, error));
+      }
       dueAtMs = Math.min(dueAtMs, attempt.call.deadline.atMs);
     }
     this.#checkAt(stream, dueAtMs);
     stream.call.write(encodeProduceGroup({ id, parts: group.map(({ call }) => call.request) }));
+  }
+
+  /** Fails a call that is in flight. After the last one, the stream must not keep the process alive. */
+  #abandon(stream: OpenStream, attempt: Attempt, error: ProglogError): void {
+    this.#settle(attempt, error);
+    for (const [, group] of stream.groups) if (group.some(({ state }) => state !== "over")) return;
+    this.#leave(stream);
+    stream.release();
   }
 
   #settle(attempt: Attempt, outcome: AppendOutcome): void {
@@ -174,20 +191,26 @@ export class ProduceGroups {
   }
 
   /** Returns the stream to use for new calls. Reopens it periodically, so that calls follow a leader change. */
-  #current(nowMs: number): OpenStream {
+  #current(nowMs: number, isSafeToRetry: boolean): OpenStream {
     const stream = this.#stream;
-    if (stream !== undefined && nowMs < stream.expiry.atMs) return stream;
+    if (stream !== undefined && nowMs < stream.expiry.atMs) {
+      const { pooled, groups } = stream;
+      if (pooled === undefined) return stream;
+      if (isSafeToRetry && (groups.size > 0 || pooled.take())) return stream;
+    }
     this.#end();
-    return (this.#stream = this.#open());
+    return (this.#stream = withinTrace(undefined, () => this.#open(isSafeToRetry)));
   }
 
-  #open(): OpenStream {
+  #open(isPooled: boolean): OpenStream {
     const { connection } = this.#calls;
-    const { call, release } = withinTrace(undefined, () => connection.duplex("ProduceGroups"));
+    const pooled = isPooled ? connection.pooled("ProduceGroups") : undefined;
+    const { call, release } = pooled ?? connection.duplex("ProduceGroups");
     const groups = new PendingMap<readonly Attempt[]>();
     const stream: OpenStream = {
       call,
       release,
+      pooled,
       expiry: new Deadline(limits.produceGroupsMs, connection.throttled.appends),
       groups,
       timer: undefined,
@@ -197,8 +220,10 @@ export class ProduceGroups {
       this.#leave(stream);
       clearTimeout(stream.timer);
       release();
-      const error = connection.errorOf(caught);
+      const received = connection.errorOf(caught);
+      const error = pooled?.failureOf(caught, received) ?? received;
       const attempts = pendingAttemptsOf(stream);
+      if (attempts.length > 0) this.#respondedAtMs = -Infinity;
       groups.takeAll();
       if (error.code === "UNKNOWN_METHOD") {
         this.#isKnown = false;
@@ -235,8 +260,9 @@ export class ProduceGroups {
       if (outcome instanceof ProglogError && maySucceedLater(outcome)) this.#leave(stream);
     });
     if (stream.groups.size > 0) return;
-    if (stream === this.#stream) this.#endWhenIdle();
-    else stream.release();
+    if (stream !== this.#stream) stream.release();
+    else if (stream.pooled === undefined) this.#endWhenIdle();
+    else stream.pooled.setIdle();
   }
 
   /** Ensures that the deadline timer fires no later than `dueAtMs`, on the `performance.now()` clock. */
@@ -248,7 +274,7 @@ export class ProduceGroups {
     stream.timer = setTimeout(
       () => this.#failLate(stream),
       Math.min(delayMs, baseLimits.timerMsMax),
-    );
+    ).unref();
   }
 
   /** Fails the calls whose deadline has passed. New calls then use another stream. */
@@ -262,7 +288,7 @@ export class ProduceGroups {
         continue;
       }
       const message = this.#calls.connection.timeoutMessage(this.#calls.timeoutMs, stream.call);
-      this.#settle(attempt, new ProglogError("DEADLINE_EXCEEDED", message));
+      this.#abandon(stream, attempt, new ProglogError("DEADLINE_EXCEEDED", message));
       this.#leave(stream);
     }
     stream.dueAtMs = Infinity;
@@ -282,14 +308,14 @@ export class ProduceGroups {
       this.#idle?.refresh() ??
       setTimeout(() => {
         if (this.#stream?.groups.size === 0) this.#end();
-      }, limits.produceGroupsIdleMs);
+      }, limits.streamBurstMs);
   }
 
   #end(): void {
     const stream = this.#stream;
     if (stream === undefined) return;
     this.#leave(stream);
-    stream.call.end();
+    (stream.pooled ?? stream.call).end();
   }
 }
 

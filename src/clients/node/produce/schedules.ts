@@ -1,6 +1,12 @@
 /** The gRPC transport for delays, schedules, job ids and deduplication. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { encodeChange, encodeScheduleRequest, explainJobId, explainOverlap } from "#api/codecs";
+import {
+  decodeScheduleResponse,
+  encodeChange,
+  encodeScheduleRequest,
+  explainJobId,
+  explainOverlap,
+} from "#api/codecs";
 import type { BatchResponse, RequestedTarget } from "#api/codecs";
 import { TestLink } from "#base";
 import type { RecordHeader, Semaphore } from "#base";
@@ -11,7 +17,6 @@ import type { Connection } from "../connection/connection.ts";
 import { Deadline } from "../connection/throttling.ts";
 import * as limits from "../limits.ts";
 import { warnings } from "../warnings.ts";
-import { ScheduleCalls } from "./schedule-calls.ts";
 import { withTrace } from "./trace-headers.ts";
 
 /** The part of a client's `Calls` that is needed here. */
@@ -31,7 +36,6 @@ interface Calls {
 /** A request is never aborted, because the next one could then overtake it. */
 export function changeQueueOf(calls: Calls): ChangeQueue {
   const { connection, timeoutMs } = calls;
-  const sender = new ScheduleCalls(connection);
   const testLink = new TestLink(calls.address);
   return new ChangeQueue<Buffer>({
     warnings,
@@ -44,7 +48,9 @@ export function changeQueueOf(calls: Calls): ChangeQueue {
     encode: encodeChange,
     send(changes, attempt) {
       const request = encodeScheduleRequest(attempt, changes);
-      return sender.send(request, attempt.timeoutMs, attempt.areJobs, attempt.latestMs);
+      const { latestMs, isSafeToRetry } = attempt;
+      const options = { timeoutMs: attempt.timeoutMs, latestMs, isSafeToRetry };
+      return connection.unary("Schedule", request, decodeScheduleResponse, options);
     },
     retrying: ({ isRepeatable, timeoutMs: leftMs }, attempt) =>
       calls.attempts({ isRepeatable, slots: calls.appends, timeoutMs: leftMs }, attempt),

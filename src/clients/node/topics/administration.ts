@@ -80,7 +80,11 @@ async function call<Name extends ControlMethodName>(
   const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
   const bytes = encodeRequest(request);
   const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
-    calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
+    calls.connection.unary(name, bytes, decodeResponse, {
+      signal,
+      timeoutMs,
+      isSafeToRetry: !changes,
+    });
   if (longPoll) {
     // Like a stream that follows a topic, a long poll takes no read slot, and survives a server restart.
     const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;

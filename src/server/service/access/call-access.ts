@@ -279,6 +279,11 @@ export class CallAccess {
     this.#hasReported = false;
   }
 
+  /** Call this when a stream that stands for separate calls falls idle. Its next request is audited like a new call. */
+  forgetTopic(): void {
+    this.#topic = undefined;
+  }
+
   /**
    * Returns an error if the caller may not use the group. Undefined `claims` mean that the group does not exist, so the
    * caller may create it. `added` holds the claims that the request would add to the group.

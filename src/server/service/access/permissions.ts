@@ -3,7 +3,7 @@
  * that it requires. `Gate` enforces them for all protocols. Admin methods declare their operation in `methods/table.ts`
  * instead. No other code decides which permission a request needs.
  */
-import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
+import { BACKUP_METHODS, CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS } from "#api/codecs";
 import type { LogMethodName } from "#api/codecs";
 import { METHOD_NAMES, METHODS } from "#api/methods";
 
@@ -201,6 +201,8 @@ const GRPC: ReadonlyMap<string, Operation> = new Map([
     ([name, operation]) => [LOG_METHODS[name as LogMethodName].path, operation] as const,
   ),
   ...METHOD_NAMES.map((name) => [CLUSTER_METHODS[name].path, METHODS[name].permission] as const),
+  [JOB_STREAM_METHODS.WaitForJobsStream.path, METHODS.WaitForJobs.permission],
+  [JOB_STREAM_METHODS.GetJobStream.path, METHODS.GetJob.permission],
   [BACKUP_METHODS.Backup.path, "backup"],
 ]);
 

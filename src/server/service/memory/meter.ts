@@ -13,6 +13,8 @@ const REASON =
 const GOAL_FRACTION = 15 / 16;
 /** The fraction of `callsBytesMax` that only connections with few open calls may use. See `hasCapacityFor`. */
 const RESERVED_FRACTION = 1 / 8;
+/** Calls are scarce while less than this fraction of their limits is free. No share rejects a call that early. */
+const SCARCE_FRACTION = 1 / 2;
 /** The fraction of `bytesMax` for `loginBodies`. */
 const LOGIN_BODIES_FRACTION = 1 / 4;
 
@@ -83,6 +85,14 @@ export class Meter {
   get largeBatchBytes(): number {
     const fractionBytes = Math.floor(limits.largeBatchMeterFraction * this.bytesMax);
     return Math.min(baseLimits.readableBatchBytesMax, fractionBytes);
+  }
+
+  /** Whether idle streams should be ended, so that new calls do not reach a limit. */
+  get areCallsScarce(): boolean {
+    return (
+      this.#calls.free < SCARCE_FRACTION * limits.callsMax ||
+      this.#callsBytes.free < SCARCE_FRACTION * this.callsBytesMax
+    );
   }
 
   get changes(): number {
