@@ -43,7 +43,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   // that precede an open transaction. Report a lag of at least 1 until the group has read up to that transaction.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
-  const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
+  const lagRecords = lagOf(topics, group, logs) || Number(logs.some(isUnsure));
   if (lagRecords > 0) return { lagRecords, ...why };
   const held = logs.flatMap((log, partition) =>
     heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
@@ -97,11 +97,9 @@ function unfinishedIn(
 }
 
 /** The number of unfinished records, including redriven dead letters. */
-function lagOf(topics: Topics, group: Group): number {
+function lagOf(topics: Topics, group: Group, logs: readonly PartitionReader[]): number {
   let lag = 0;
-  for (const [partition, log] of partitionsOf(topics, group).entries()) {
-    lag += lagIn(topics, group.partitions[partition], log);
-  }
+  for (const log of logs) lag += lagIn(topics, group.partitions[log.partition], log);
   const { dead } = group;
   const letters = dead.redriveTo === 0 ? undefined : lettersOf(topics, group);
   if (letters?.topicId !== dead.redriveTopicId) return lag;
@@ -149,7 +147,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     owner: group.owner,
     sizeBytes: (1 + group.partitions.length + group.laneCount) * limits.storedValueBytes,
     workers: workersOf(groups, group),
-    lagRecords: lagOf(topics, group),
+    lagRecords: lagOf(topics, group, partitionsOf(topics, group)),
     leasedRecords,
     waitingLanes,
     oldestAgeMs,
@@ -215,8 +213,13 @@ export function topicOf({ group, partition }: Source): string {
 }
 
 export function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReader[] {
-  const length = topics.withId(topicId)?.partitionCount ?? 0;
-  return Array.from({ length }, (_, partition) => findPartition(topics, { topic, partition }));
+  const count = topics.withId(topicId)?.partitionCount ?? 0;
+  // This runs for every response to a worker, and `Array.from` is several times slower than a loop.
+  const logs: PartitionReader[] = [];
+  for (let partition = 0; partition < count; partition++) {
+    logs.push(findPartition(topics, { topic, partition }));
+  }
+  return logs;
 }
 
 /**
