@@ -286,3 +286,19 @@ test("many jobs at once are leased after their commit", () =>
     const jobs = Array.from({ length: limits.combinedRecordsMax + 1 }, (_, at) => String(at));
     assert.equal(await entriesDuring(rig, () => Promise.all([rig.produce(jobs), leases])), 2);
   }));
+
+test("while a round is scheduled, a new job waits for that round", () =>
+  withRig(async (rig) => {
+    let schedule: (task: () => void) => unknown = setImmediate;
+    await rig.failOver({ schedule: (task) => void schedule(task) });
+    const { leases } = await waitingPoll(rig);
+    const held: (() => void)[] = [];
+    schedule = (task) => held.push(task);
+    rig.consumers.followClock();
+    schedule = setImmediate;
+    assert.equal(held.length, 1);
+    await rig.produce(["a"]);
+    assert.ok(await isPending(leases));
+    held[0]?.();
+    assert.equal(valuesOf(await leases), "a");
+  }));
