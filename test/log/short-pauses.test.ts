@@ -115,6 +115,15 @@ test("a failed fsync of the mark stops the log", async () => {
   await assert.rejects(rig.append(), { code: "STORAGE_FAILED" });
 });
 
+test("if the disk has no room for the mark, the log continues and saves it with the fence", async () => {
+  const rig = await PausingLog.after(1);
+  const full = rig.disk.inject({ kind: "write", path: /raft\.state/ }, { error: "ENOSPC" });
+  await rig.appendAndPause();
+  assert.deepEqual([full.hits, rig.log.failure], [1, undefined]);
+  const calls = await rig.callsOf(() => rig.pause(limits.idleFenceDelayMs));
+  assert.deepEqual(calls, ["write log", "sync log", "write state", "sync state"]);
+});
+
 for (const [where, groups] of [
   ["at the end of the file", 1],
   ["before zeros", GROUPS_FOR_ZEROS],

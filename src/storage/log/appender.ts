@@ -451,7 +451,9 @@ export class Appender {
     const work = this.#idleWork;
     this.#idleWork = undefined;
     if (work === "fence" && this.#fenceAtMs !== undefined) await this.#writeIdleFence();
-    if (this.#unmarkedSinceMs !== undefined) await this.#saveMark();
+    // A full disk must not stop an idle log. Each attempt at the fence tries the mark again.
+    const isBehind = this.#stateFile.mark?.index !== this.mark.index;
+    if (isBehind || this.#unmarkedSinceMs !== undefined) await this.#saveMark({ isOptional: true });
   }
 
   async #writeIdleFence(): Promise<void> {
@@ -522,9 +524,9 @@ export class Appender {
     await this.#saveMark();
   }
 
-  async #saveMark(): Promise<void> {
+  async #saveMark(options?: { readonly isOptional: boolean }): Promise<void> {
     this.#unmarkedSinceMs = undefined;
-    await durably(this.#stateFile.saveMark(this.mark));
+    await durably(this.#stateFile.saveMark(this.mark, options));
   }
 
   async #roll({ roll }: Roll): Promise<void> {

@@ -11,7 +11,7 @@ import {
   unsupportedFormat,
 } from "#base";
 import type { Configuration } from "#base";
-import { closeOnError } from "../disk/disk-errors.ts";
+import { closeOnError, isDiskFull } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
 import type { Cursor } from "./cursor.ts";
@@ -199,11 +199,22 @@ export class StateFile {
     return this.#inOrder(() => this.#writeCopies(this.#hard));
   }
 
-  /** Stores the synced mark, and resolves when it is durable. In relaxed fsync mode, resolves once it is written. */
-  saveMark(mark: SyncedMark): Promise<void> {
+  /**
+   * Stores the synced mark, and resolves when it is durable. In relaxed fsync mode, resolves once it is written. On a
+   * full copy-on-write file system, the write can fail: with `isOptional`, `mark` then stays as it was.
+   */
+  saveMark(
+    mark: SyncedMark,
+    { isOptional = false }: { readonly isOptional?: boolean } = {},
+  ): Promise<void> {
     return this.#inOrder(async () => {
       if (this.#mark !== undefined && equalBytes(encodeMark(mark), encodeMark(this.#mark))) return;
-      await this.#file.write(encodeMark(mark), MARK_AT);
+      try {
+        await this.#file.write(encodeMark(mark), MARK_AT);
+      } catch (error) {
+        if (isOptional && isDiskFull(error)) return;
+        throw error;
+      }
       if (this.#fsync) await this.#file.sync();
       this.#mark = mark;
     });
