@@ -14,6 +14,7 @@ import { largeRecords } from "./large-records.ts";
 import { merges } from "./merges.ts";
 import { modernGroups } from "./modern-groups.ts";
 import { payments } from "./payments.ts";
+import { queues } from "./queues.ts";
 import { quotas } from "./quotas.ts";
 import { schemas } from "./schemas.ts";
 import { tiering } from "./tiering.ts";
@@ -31,6 +32,7 @@ export const FEATURES: readonly Feature[] = [
   consumers,
   delays,
   jobIds,
+  queues,
   quotas,
   erasure,
   compaction,

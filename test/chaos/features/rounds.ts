@@ -32,10 +32,15 @@ export async function inNewTopics(
     const name = `${prefix}-${number}`;
     await persist(scene, () => client.createTopic(name, { partitions, ifMissing: true }));
     await round(client, name);
-    await persist(scene, () =>
-      client.deleteTopic(name).catch((caught: unknown) => {
-        if (ProglogError.from(caught).code !== "UNKNOWN_LOG") throw caught;
-      }),
-    );
+    await deleteTopic(scene, client, name);
   }
+}
+
+/** The topic may be missing. */
+export function deleteTopic(scene: Scene, client: Client, name: string): Promise<void> {
+  return persist(scene, () =>
+    client.deleteTopic(name).catch((caught: unknown) => {
+      if (ProglogError.from(caught).code !== "UNKNOWN_LOG") throw caught;
+    }),
+  );
 }

@@ -15,6 +15,7 @@ import { mustArrive, type Reminder, violationsOf } from "./delays.ts";
 import { FetchJudge } from "./follower-reads.ts";
 import { brokenRules } from "./job-ids.ts";
 import { Commits } from "./kafka-groups.ts";
+import { brokenBulkRules, brokenJobRules } from "./queues.ts";
 import { checkLast } from "./transactions.ts";
 
 /** The rules that were violated since the last call. */
@@ -214,4 +215,32 @@ test("an id has one job until that ends, and then another", () => {
   assert.deepEqual(rules({ hasRun: false }), ["job-outcome"]);
   assert.deepEqual(rules({ state: "unknown" }), ["job-outcome"]);
   assert.deepEqual(rules({ isCancelled: true, state: "cancelled" }), ["job-outcome"]);
+});
+
+test("a queue's job succeeds after its failure or its redrive, and keeps its data", () => {
+  const rules = (changes: object): string[] => [
+    ...brokenJobRules({
+      ...{ kind: "dying", ends: ["dead", "finished"], isIntact: true, hasSucceeded: true },
+      ...changes,
+    }),
+  ];
+  assert.deepEqual([rules({}), rules({ kind: "flaky", ends: ["finished", "finished"] })], [[], []]);
+  assert.deepEqual(rules({ hasSucceeded: false }), ["queue-outcome"]);
+  assert.deepEqual(rules({ ends: ["dead", "dead"] }), ["queue-outcome"]);
+  assert.deepEqual(rules({ kind: "plain" }), ["queue-outcome"]);
+  assert.deepEqual(rules({ isIntact: false }), ["queue-data"]);
+});
+
+test("a bulk cancellation stops all its jobs, and counts them unless it was repeated", () => {
+  const rules = (changes: object): string[] => [
+    ...brokenBulkRules({
+      ...{ returned: 2, calls: 1, states: ["cancelled", "cancelled"], hasRun: false },
+      ...changes,
+    }),
+  ];
+  assert.deepEqual([rules({}), rules({ returned: 0, calls: 2 })], [[], []]);
+  assert.deepEqual(rules({ returned: 1 }), ["queue-counts"]);
+  assert.deepEqual(rules({ returned: 3, calls: 2 }), ["queue-counts"]);
+  assert.deepEqual(rules({ states: ["cancelled", "waiting"] }), ["bulk-cancel"]);
+  assert.deepEqual(rules({ hasRun: true }), ["bulk-cancel"]);
 });

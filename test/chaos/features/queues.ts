@@ -1,0 +1,239 @@
+/**
+ * Each round opens a new `client.queue()`. In one kind of round, jobs fail, wait for a delay, die and are redriven. In
+ * the other, `cancelAll` stops them. Release 0.8.0 lacks that call, `counts` and `wait`, so they follow the upgrade.
+ *
+ * - queue-outcome: a job ends as its handler decides, and a redriven one succeeds.
+ * - queue-data: the handler gets the job's id, data and priority.
+ * - queue-counts: `counts` and `cancelAll` return the number of jobs.
+ * - bulk-cancel: after `cancelAll`, the jobs are cancelled, and never run.
+ * - redrive-rejected: this version does not reject a redrive with `GROUP_IN_USE`.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { hasCode, PRIORITIES } from "../../../src/base/index.ts";
+import type { Client, JobCounts, Queue, QueueWorker } from "../../../src/clients/node/index.ts";
+import { perMinute } from "../minimums.ts";
+import { waitUnless } from "../wait.ts";
+import type { Part, Scene } from "./feature.ts";
+import { deleteTopic, persist } from "./rounds.ts";
+
+const KINDS = ["plain", "flaky", "dying", "delayed"] as const;
+const JOBS_PER_ROUND = 12;
+const REST_MS = 2_000;
+const WAIT_MS = 5_000;
+const SHORT_DELAY_MS = 500;
+const LONG_DELAY_MS = 3_600_000;
+/** Longer than an outage, because a call that was given up could add a job after the first one has ended. */
+const CALL_MS = 120_000;
+/** With unlimited attempts, a job does not die of the leases that the faults make expire. */
+const WORKER = {
+  ...{ concurrency: 4, leaseMs: 5_000, attempts: Infinity },
+  backoff: { delayMsMin: 100, delayMsMax: 500 },
+  onError: () => undefined,
+};
+const NONE: JobCounts = { waiting: 0, delayed: 0, active: 0, retrying: 0, dead: 0 };
+const FINISHED = "finished jobs of a queue";
+const REDRIVEN = "redriven jobs of a queue";
+const CANCELLED = "jobs cancelled in bulk";
+
+type Round = (scene: Scene, queue: Queue<number>, client: Client) => Promise<void>;
+
+export interface JobHistory {
+  readonly kind: (typeof KINDS)[number];
+  /** Its states before and after the redrive. */
+  readonly ends: readonly string[];
+  readonly isIntact: boolean;
+  readonly hasSucceeded: boolean;
+}
+
+/** The jobs in one state. */
+export interface BulkHistory {
+  /** The result of the last call of `cancelAll`. The earlier ones have failed. */
+  readonly returned: number;
+  readonly calls: number;
+  readonly states: readonly (string | undefined)[];
+  readonly hasRun: boolean;
+}
+
+export function queues(scene: Scene): Part {
+  const modest = (rate: number) => perMinute(rate, { atLeast: 0 });
+  return {
+    needs: { [FINISHED]: modest(3), [REDRIVEN]: modest(0.5), [CANCELLED]: modest(2) },
+    async run() {
+      await using client = scene.lab.client(CALL_MS, Infinity);
+      await Promise.all([
+        inNewQueues(scene, client, "mails", runJobs, () => true),
+        inNewQueues(scene, client, "campaigns", cancelJobs, () => scene.lab.isUpgraded),
+      ]);
+    },
+  };
+}
+
+async function inNewQueues(
+  scene: Scene,
+  client: Client,
+  prefix: string,
+  round: Round,
+  isPossible: () => boolean,
+): Promise<void> {
+  for (let number = 0; !scene.signal.aborted;) {
+    await waitUnless(REST_MS, scene.signal);
+    if (!isPossible()) continue;
+    const name = `${prefix}-${number++}`;
+    const queue = await persist(scene, () => client.queue<number>(name));
+    await round(scene, queue, client);
+    await deleteTopic(scene, client, name);
+    await deleteTopic(scene, client, `${name}.${queue.group}.dead`);
+  }
+}
+
+/** The dying jobs share a key, and half of the rounds redrive them one by one, latest first. */
+async function runJobs(scene: Scene, queue: Queue<number>, client: Client): Promise<void> {
+  const { journal } = scene;
+  const kindOf = (number: number) => KINDS[number % KINDS.length] ?? "plain";
+  const jobs = newJobs().map((job) => ({
+    ...job,
+    key: kindOf(job.data) === "dying" ? "shared" : undefined,
+    delayMs: kindOf(job.data) === "delayed" ? SHORT_DELAY_MS : undefined,
+  }));
+  const succeeded = new Set<number>();
+  const damaged = new Set<string>();
+  let isRepaired = false;
+  await persist(scene, () => queue.addAll(jobs));
+  const worker = queue.work(({ id, data, priority, attempt, reject }) => {
+    if (jobs[data]?.id !== id || jobs[data].priority !== priority) damaged.add(id);
+    if (kindOf(data) === "dying" && !isRepaired) reject();
+    else if (kindOf(data) !== "plain" && attempt === 1) throw new Error("the first attempt fails");
+    else succeeded.add(data);
+  }, WORKER);
+  const ends = await whileWorking(worker, async () => {
+    const before = await endsOf(scene, queue, client, jobs);
+    isRepaired = true;
+    const dead = jobs.filter((_, at) => before[at] === "dead").reverse();
+    if (journal.countOf(FINISHED) % (2 * JOBS_PER_ROUND) === 0) {
+      for (const job of dead) await redrive(scene, () => queue.retry(job));
+    } else {
+      await redrive(scene, () => queue.retryAll());
+    }
+    journal.count(REDRIVEN, dead.length);
+    return [before, await endsOf(scene, queue, client, jobs)];
+  });
+  for (const { id, data } of jobs) {
+    const history: JobHistory = {
+      ...{ kind: kindOf(data), ends: ends.map((states) => states[data] ?? "") },
+      ...{ isIntact: !damaged.has(id), hasSucceeded: succeeded.has(data) },
+    };
+    for (const rule of brokenJobRules(history)) {
+      journal.violate(rule, `${queue.name}, ${id}: ${JSON.stringify(history)}`);
+    }
+  }
+  journal.count(FINISHED, jobs.length);
+  await checkCounts(scene, queue, NONE);
+}
+
+/** No worker runs before the cancellation, so the jobs cannot change their states. */
+async function cancelJobs(scene: Scene, queue: Queue<number>, client: Client): Promise<void> {
+  const { journal } = scene;
+  const jobs = newJobs().map((job) => ({
+    ...job,
+    delayMs: job.data % 4 === 0 ? LONG_DELAY_MS : undefined,
+  }));
+  const waiting = jobs.filter(({ delayMs }) => delayMs === undefined);
+  const delayed = jobs.filter(({ delayMs }) => delayMs !== undefined);
+  await persist(scene, () => queue.addAll(jobs));
+  await checkCounts(scene, queue, { ...NONE, waiting: waiting.length, delayed: delayed.length });
+  const cancel = async (state: "waiting" | "delayed", own: typeof jobs) => {
+    let calls = 0;
+    const returned = await persist(scene, () => {
+      calls += 1;
+      return queue.cancelAll({ state });
+    });
+    const found = await Promise.all(own.map((job) => persist(scene, () => queue.get(job))));
+    return { own, returned, calls, states: found.map((job) => job?.state) };
+  };
+  const results = [await cancel("waiting", waiting), await cancel("delayed", delayed)];
+
+  // This job comes after all others. It dies, unless a late attempt of `cancelAll` stops it.
+  const last = { id: "last", data: jobs.length, priority: "low" } as const;
+  const handled = new Set<number>();
+  await persist(scene, () => queue.addAll([last]));
+  const worker = queue.work(({ data, reject }) => {
+    handled.add(data);
+    reject();
+  }, WORKER);
+  await whileWorking(worker, () => endsOf(scene, queue, client, [last]));
+  await persist(scene, () => queue.cancelAll({ state: "dead" }));
+  await checkCounts(scene, queue, NONE);
+
+  for (const { own, ...result } of results) {
+    const history: BulkHistory = { ...result, hasRun: own.some(({ data }) => handled.has(data)) };
+    for (const rule of brokenBulkRules(history)) {
+      journal.violate(rule, `${queue.name}: ${JSON.stringify(history)}`);
+    }
+  }
+  journal.count(CANCELLED, jobs.length);
+}
+
+function newJobs() {
+  return Array.from({ length: JOBS_PER_ROUND }, (_, data) => {
+    return { id: `job-${data}`, data, priority: PRIORITIES[data % PRIORITIES.length] };
+  });
+}
+
+/** Fails if the worker does, and then closes it. */
+async function whileWorking<T>(worker: QueueWorker, steps: () => Promise<T>): Promise<T> {
+  const result = steps();
+  try {
+    return await Promise.race([result, worker.done.then(() => result)]);
+  } finally {
+    await worker.close({ timeoutMs: 0 }).catch(() => undefined);
+  }
+}
+
+function endsOf(
+  scene: Scene,
+  queue: Queue<number>,
+  client: Client,
+  jobs: readonly { readonly id: string }[],
+): Promise<string[]> {
+  const options = { timeoutMs: WAIT_MS };
+  const endOf = async (jobId: string): Promise<string> => {
+    const { state } = await (scene.lab.isUpgraded
+      ? queue.wait(jobId, options)
+      : client.topic(queue.name).waitForJob(queue.group, { jobId }, options));
+    return state;
+  };
+  return Promise.all(jobs.map(({ id }) => persist(scene, () => endOf(id))));
+}
+
+function redrive(scene: Scene, call: () => Promise<unknown>): Promise<unknown> {
+  return persist(scene, () => {
+    const { isUpgraded } = scene.lab;
+    return call().catch((error: unknown) => {
+      if (isUpgraded && hasCode(error, "GROUP_IN_USE")) {
+        scene.journal.violate("redrive-rejected", error.message);
+      }
+      throw error;
+    });
+  });
+}
+
+async function checkCounts(scene: Scene, queue: Queue<number>, expected: JobCounts): Promise<void> {
+  if (!scene.lab.isUpgraded) return;
+  const counts = await persist(scene, () => queue.counts());
+  if (isDeepStrictEqual({ ...counts }, expected)) return;
+  const message = `${queue.name} has ${JSON.stringify(counts)}, not ${JSON.stringify(expected)}`;
+  scene.journal.violate("queue-counts", message);
+}
+
+export function* brokenJobRules(history: JobHistory): Generator<string> {
+  const { kind, ends, isIntact, hasSucceeded } = history;
+  const expected = [kind === "dying" ? "dead" : "finished", "finished"];
+  if (!hasSucceeded || !isDeepStrictEqual(ends, expected)) yield "queue-outcome";
+  if (!isIntact) yield "queue-data";
+}
+
+export function* brokenBulkRules(history: BulkHistory): Generator<string> {
+  const { returned, calls, states, hasRun } = history;
+  if (hasRun || states.some((state) => state !== "cancelled")) yield "bulk-cancel";
+  if (calls === 1 ? returned !== states.length : returned > states.length) yield "queue-counts";
+}
