@@ -1,0 +1,51 @@
+/** Looks for a leak in the servers' heaps during a long load. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { median, paired } from "../../support/statistics.ts";
+import type { Paired } from "../../support/statistics.ts";
+import type { LimitedCluster } from "./limited-cluster.ts";
+import type { LimitedServer } from "./limited-server.ts";
+
+const SAMPLES_PER_LOAD = 120;
+/** The share of the load for which a server leads before the next one takes over. */
+const TURN = 1 / 12;
+/** The heap includes the requests in progress, so even its median varies by a few percent. */
+export const GROWTH_MAX = 1.05;
+
+/** Samples each server's live heap until the load is over, and compares its end with its middle. */
+export async function heapGrowthsOf(
+  cluster: LimitedCluster,
+  loadMs: number,
+  isOver: () => boolean,
+): Promise<Paired[]> {
+  const sampleHeap = async (server: LimitedServer): Promise<number[]> => {
+    const samplesMiB: number[] = [];
+    while (!isOver()) {
+      samplesMiB.push(await server.liveHeapMiB());
+      await sleep(loadMs / SAMPLES_PER_LOAD);
+    }
+    return samplesMiB;
+  };
+  const [heaps] = await Promise.all([
+    Promise.all(cluster.servers.map(sampleHeap)),
+    leadInTurn(cluster, TURN * loadMs),
+  ]);
+  return heaps.map(growthInSecondHalf);
+}
+
+/**
+ * A server's heap grows by a third when it first leads, mostly with compiled code. Without a turn for each server, an
+ * election in the second half would look like a leak.
+ */
+async function leadInTurn(cluster: LimitedCluster, turnMs: number): Promise<void> {
+  for (const server of cluster.servers) {
+    await cluster.makeLeader(server);
+    await sleep(turnMs);
+  }
+}
+
+/** Compares the median of the last eighth of the samples with that of the eighth after the middle. */
+function growthInSecondHalf(samples: readonly number[]): Paired {
+  const count = Math.ceil(samples.length / 8);
+  const middle = Math.floor(samples.length / 2);
+  return paired(median(samples.slice(-count)), median(samples.slice(middle, middle + count)));
+}
