@@ -18,7 +18,7 @@ for (const isClientNew of [true, false]) {
     const folder = makeFolder(t);
     const older = installRelease(folder, "0.8.0");
     const { main } = isClientNew ? older : PRESENT;
-    const flags = ["--access-log", "all", "--log-format", "json"];
+    const flags = ["--access-log", "all"];
     await using server = new AgentProcess({ dataDir: join(folder, "data"), main, flags });
     const client = await clientOf(isClientNew ? PRESENT : older, await server.ready);
     t.after(() => client.close());
@@ -46,8 +46,8 @@ for (const isClientNew of [true, false]) {
     const codesOf = (method: string): string[] =>
       server.stderr
         .split("\n")
-        .filter((line) => line.includes(`"grpc.method":"${method}"`))
-        .map((line) => /"grpc\.code":"(\w+)"/.exec(line)?.[1] ?? "");
+        .filter((line) => line.includes(method))
+        .map((line) => /grpc\.code\W+(\w+)/.exec(line)?.[1] ?? "");
     const inFlight = async (method: string): Promise<boolean> => {
       const metrics = await (await fetch(`http://${await server.ready}/metrics`)).text();
       return new RegExp(`^proglog_calls_in_flight.*"${method}".* 1$`, "m").test(metrics);
