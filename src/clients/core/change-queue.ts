@@ -30,6 +30,8 @@ import { timedOutInQueue } from "./timed-out.ts";
  * from one snapshot would then generate the same ids.
  */
 const ID_BYTES = 12;
+const idBytes = new Uint8Array(ID_BYTES);
+const HEX_BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
 export interface JobTarget {
   readonly topic: string;
@@ -285,9 +287,11 @@ export class ChangeQueue<
   }
 }
 
+/** Each lone job needs a text, and formatting its bytes one by one would cost more than generating them. */
 function randomText(): string {
-  const bytes = crypto.getRandomValues(new Uint8Array(ID_BYTES));
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  let text = "";
+  for (const byte of crypto.getRandomValues(idBytes)) text += HEX_BYTES[byte] as string;
+  return text;
 }
 
 function takeBatch<Encoded extends { readonly length: number }>(
