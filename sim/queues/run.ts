@@ -81,7 +81,13 @@ function startClients(stage: Stage, clients: Clients): void {
     stage.every(perMinute, () => act(action));
   stage.isStormy = true;
   every(250, (served, topic) => clients.produce(served, topic));
-  every(30, (served, topic) => clients.transact(served, topic));
+  // A transaction's first batch often finds a waiting worker, which must not get it.
+  every(30, (served, topic) =>
+    Promise.all([
+      stage.atLeader((leader) => clients.work(leader, MAILER, topic, POLL_WAIT_MS)),
+      clients.transact(served, topic),
+    ]),
+  );
   every(450, (served, topic) => clients.work(served, MAILER, topic));
   every(30, (served, topic) => clients.work(served, VISITOR, topic));
   every(60, (served, topic) => clients.work(served, MAILER, topic, POLL_WAIT_MS));
