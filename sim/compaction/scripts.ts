@@ -125,7 +125,7 @@ export const emptiedAbortMarker: Script = script(
     stage.cluster.crash(follower.machine, "kill");
     const transaction = (await play.answer(writers.init("writer", 60_000))) as Transaction;
     await play.answer(writers.append(STATE, [writers.value(1)], transaction));
-    for (let i = 0; i < 2; i++) await play.answer(writers.addBallast());
+    for (let i = 0; i < 4; i++) await play.answer(writers.addBallast());
     await lab.write(2);
     await play.answer(writers.end(transaction, false));
     await lab.write(2, 2, 2, 2);
@@ -147,7 +147,7 @@ export const fullyCompacted: Script = script(async (lab) => {
 export const erasedInFormerCopy: Script = script(async (lab) => {
   const { play, writers } = lab;
   const addBallast = async (): Promise<void> => {
-    for (let i = 0; i < 2; i++) await play.answer(writers.addBallast());
+    for (let i = 0; i < 4; i++) await play.answer(writers.addBallast());
   };
   for (let round = 0; round < 2; round++) {
     await play.answer(writers.append(STATE, [writers.value(1), writers.value(1)]));
