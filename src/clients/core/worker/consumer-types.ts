@@ -189,8 +189,8 @@ export interface Delivery extends LeasedRecord, ValueReader {
   readonly topic: string;
   readonly partition: number;
   /**
-   * The attempt number, starting at 1. It increases after each failure. An expired lease also counts as an attempt, but
-   * only for the first unfinished record of that lease.
+   * The attempt number, starting at 1. It increases after each failure. It also increases when a lease expires,
+   * but only for the first unfinished record of that lease. Only failures count towards the option `attempts`.
    */
   readonly attempt: number;
   /** The `jobId` that the record was produced with. */
