@@ -121,6 +121,56 @@ test("a lone job needs no unary call, even after a pause", async (t) => {
   assert.deepEqual([...new Set(opened.map(({ name }) => name))].sort(), STREAMS);
 });
 
+test("the server's metrics count and time each request on a stream as a unary call", async (t) => {
+  const opened = watchStreams(t);
+  const { rpcAddress } = await startServer(t, RELAXED);
+  const client = open(t, rpcAddress);
+  const queue = await client.queue("jobs");
+  const job = await queue.add(0);
+  await queue.cancel(job);
+  const calls = {
+    Produce: () => client.produce({ value: "x" }),
+    Schedule: () => queue.add(0),
+    GetJob: () => queue.get(job),
+  };
+  const metrics = async () => (await fetch(`http://${rpcAddress}/metrics`)).text();
+  const countsOf = async (method: string, code = "OK"): Promise<number[]> => {
+    const text = await metrics();
+    return [
+      `calls_total.*"${method}",code="${code}"`,
+      `call_duration_seconds_count.*"${method}"`,
+      `messages_received_total.*"${method}"`,
+    ].map((series) => Number(new RegExp(`^proglog_${series}} (.*)`, "m").exec(text)?.[1] ?? 0));
+  };
+  const unary = t.mock.method(GrpcClient.prototype, "makeUnaryRequest").mock;
+  const unaryCount = (method: string): number =>
+    unary.calls.filter((call) => call.arguments[0].endsWith(`/${method}`)).length;
+  for (const [method, call] of Object.entries(calls)) {
+    await call();
+    const before = await countsOf(method);
+    const unaryBefore = unaryCount(method);
+    for (let count = 0; count < 3; count++) await call();
+    assert.ok(unaryCount(method) - unaryBefore < 3, `${method} uses a stream`);
+    const expected = before.map((count) => count + 3);
+    assert.deepEqual(await countsOf(method), expected, method);
+  }
+
+  // This error is part of a response, and does not end the stream.
+  await client.createTopic("gone");
+  const produce = () => client.topic("gone").produce({ value: "x" });
+  await produce();
+  await open(t, rpcAddress).deleteTopic("gone");
+  const unaryBefore = unaryCount("Produce");
+  await assert.rejects(produce(), { code: "UNKNOWN_LOG" });
+  const [failed = 0] = await countsOf("Produce", "NOT_FOUND");
+  assert.ok(failed > unaryCount("Produce") - unaryBefore);
+
+  // An idle stream is no call, neither while it is open nor when it ends.
+  for (const { stream } of opened) stream.end();
+  await Promise.all(opened.map(({ status }) => status));
+  assert.doesNotMatch(await metrics(), /ProduceGroups|(Schedule|Job)Stream|code="CANCELLED"/);
+});
+
 test("changes that are unsafe to retry use no stream", async (t) => {
   const opened = watchStreams(t);
   const client = open(t, (await startServer(t, RELAXED)).rpcAddress);

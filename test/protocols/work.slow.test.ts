@@ -6,6 +6,7 @@ import { Client, type ClientDuplexStream, credentials } from "@grpc/grpc-js";
 import * as api from "../../src/api/codecs/index.ts";
 import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
 import type { WorkRequest, WorkResponse } from "../../src/base/index.ts";
+import { Connection } from "../../src/clients/node/connection/connection.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { processMeter } from "../../src/server/service/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
@@ -154,22 +155,19 @@ test("workers over HTTP and gRPC", async (t) => {
     stream.end();
   });
 
-  await t.test("a busy worker of our client uses a stream, and ends it", async () => {
+  await t.test("a busy worker of our client uses a stream, and ends it", async (step) => {
     await using client = connect(address);
     const invoices = client.topic("invoices");
     const values = Array.from({ length: 50 }, (_, at) => `${at}`);
     await Promise.all(values.map((value) => invoices.produce({ key: "k", value })));
-    const ended = async (): Promise<number> => {
-      const metrics = await (await fetch(`http://${address}/metrics`)).text();
-      return Number(/^proglog_calls_total.*"WorkStream".*"OK".* (\d+)$/m.exec(metrics)?.[1]);
-    };
-    const before = await ended();
+    const opened = step.mock.method(Connection.prototype, "pooled").mock;
     const handled: string[] = [];
     await invoices
       .consumer("busy", { follow: false })
       .run((record) => void handled.push(record.text()));
     assert.deepEqual(handled, ["paid", ...values]);
-    await until(async () => (await ended()) > before, "no stream has ended");
+    const streams = opened.calls.filter((call) => call.arguments[0] === "WorkStream");
+    assert.ok(streams.some(({ result }) => result?.call.writableEnded));
   });
 
   await t.test("a stopping server ends waiting polls and idle streams at once", async () => {

@@ -76,6 +76,7 @@ export class CallStream {
     open?.access?.beginRequest();
     try {
       const encoded = await this.#options.respond(request, { call, signal: this.#signal, holding });
+      open?.watcher?.responding(request, encoded);
       if (!this.#isClosed) await new Promise((resolve) => call.write(encoded, resolve));
     } catch (caught) {
       this.#ending = { error: failureOf(caught) };

@@ -9,7 +9,7 @@ import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
-import type { PooledStream } from "./pooled-stream.ts";
+import type { PooledStream, RequestWatcher } from "./pooled-stream.ts";
 
 /**
  * The heap memory that HTTP/2, grpc-js and this server use per call. Headers are charged separately. Including typical
@@ -47,9 +47,12 @@ export class OpenCall extends Holding {
   isReadPending = false;
   /** grpc-js's parser of this call's messages. */
   decoder: MessageDecoder | undefined;
-  /** Set by `allowPooling`, if the client has sent `POOLED_HEADER`. */
+  /** Whether the client has sent `POOLED_HEADER`. */
+  wantsPooling = false;
+  /** Set by `allowPooling`, if `wantsPooling` is true. */
   pooled: PooledStream | undefined;
-  #wantsPooling = false;
+  /** Set for a pooled stream, if calls are observed. */
+  watcher: RequestWatcher | undefined;
   #responses = 0;
   readonly #requests: RequestMeter;
   #clientId = "";
@@ -74,7 +77,7 @@ export class OpenCall extends Holding {
       const name = rawHeaders[at];
       if (name === CLIENT_ID_HEADER) this.#clientId = decodeClientId(rawHeaders[at + 1]);
       else if (name === THROTTLE_HEADER) this.wantsNotices = true;
-      else if (name === POOLED_HEADER) this.#wantsPooling = true;
+      else if (name === POOLED_HEADER) this.wantsPooling = true;
       else if (name === "user-agent") this.#userAgent = rawHeaders[at + 1] ?? "";
     }
   }
@@ -150,7 +153,7 @@ export class OpenCall extends Holding {
 
   /** For a stream with one response to each request. Its handler must then call `responded` after each response. */
   allowPooling(stream: PooledStream): void {
-    if (this.#wantsPooling) this.pooled = stream;
+    if (this.wantsPooling) this.pooled = stream;
   }
 
   responded(): void {

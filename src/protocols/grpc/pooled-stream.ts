@@ -1,3 +1,5 @@
+import type { ServiceStatus } from "#api/codecs";
+
 /**
  * A stream of requests that the client keeps for later calls, and has marked with `POOLED_HEADER`. Between requests it
  * is idle, and the server ends it when it needs the connection or the memory. Such a client retries a request that
@@ -6,6 +8,12 @@
 export interface PooledStream {
   /** Ends the stream with the status OK, once the requests that have begun have their responses. */
   end(): void;
+}
+
+/** Observes the requests of a pooled stream. Only the handler knows which request a response belongs to. */
+export interface RequestWatcher {
+  /** `request` must be the object that the handler received. `failure` is an error that the response contains. */
+  responding(request: Buffer, response: Buffer, failure?: ServiceStatus): void;
 }
 
 /** The idle streams of one connection. */

@@ -1,5 +1,5 @@
 import { decodeProduceGroup, encodeProduceGroupResult } from "#api/codecs";
-import type { Group, ProduceResult } from "#api/codecs";
+import type { Group, ProduceResult, ServiceStatus } from "#api/codecs";
 import { ProglogError } from "#base";
 import { appendRecords, failureOf } from "#server/service";
 import type { Topics } from "#server/service";
@@ -70,16 +70,19 @@ export class ProduceGroupsCall {
       const results = outcomes.map((outcome) =>
         outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
       );
-      this.#respond(message.length, { id, parts: results });
+      this.#respond(message, { id, parts: results });
     });
     this.#call.readOrHold();
   }
 
-  #respond(bytes: number, result: Group<ProduceResult>): void {
-    this.#call.release(bytes);
+  #respond(request: Buffer, result: Group<ProduceResult>): void {
+    this.#call.release(request.length);
     if (this.#call.isClosed) return;
-    this.#call.respond(bytes, encodeProduceGroupResult(result));
-    openCallOf(this.#grpcCall)?.responded();
+    const open = openCallOf(this.#grpcCall);
+    const response = encodeProduceGroupResult(result);
+    open?.watcher?.responding(request, response, result.parts.find(isFailure));
+    this.#call.respond(request.length, response);
+    open?.responded();
     if (this.#call.isOpen) this.#call.readOrHold();
     else this.#endIfDrained();
   }
@@ -89,4 +92,8 @@ export class ProduceGroupsCall {
     // therefore safe to report them as `notAppended`.
     if (this.#call.pendingCount === 0) this.#call.end(this.#error, true);
   }
+}
+
+function isFailure(result: ProduceResult): result is ServiceStatus {
+  return !("baseOffset" in result);
 }

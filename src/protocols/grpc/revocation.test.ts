@@ -16,7 +16,8 @@ import { ServedLog } from "../../../test/support/served-log.ts";
 import { connect as connectClient } from "../../clients/node/index.ts";
 import { Connection } from "../../clients/node/connection/connection.ts";
 import * as api from "#api/codecs";
-import { ProglogError } from "#base";
+import { ProglogError, silentCallObserver } from "#base";
+import type { CallObserver } from "#base";
 import { Gate } from "../../server/service/access/gate.ts";
 import type { Authorizer } from "../../server/service/access/gate.ts";
 
@@ -135,6 +136,25 @@ describe("a permission that is revoked, over gRPC", () => {
     assert.equal(opened.callCount(), 1);
     await assert.rejects(client.produce({ value: "too late" }), DENIED);
     assert.equal(log.highWatermark, 2);
+  });
+
+  test("a pooled stream that is rejected at its start is observed as one failed call", async () => {
+    const whim = new Whim();
+    const ended: string[] = [];
+    const calls: CallObserver = {
+      ...silentCallObserver,
+      begin: (kind, facts) => ({
+        ...silentCallObserver.begin(kind, facts),
+        end: (code) => void ended.push(`${kind.method} ${code}`),
+      }),
+    };
+    await using server = await LogServer.start(await ServedLog.start(), { gate: whim.gate, calls });
+    await using client = connectClient(`127.0.0.1:${server.port}`);
+    await client.produce({ value: "unary" });
+    whim.revoke();
+    await assert.rejects(client.produce({ value: "opens the stream" }), DENIED);
+    const produces = ended.filter((each) => each.startsWith("Produce"));
+    assert.deepEqual(produces, ["Produce OK", "Produce PERMISSION_DENIED"]);
   });
 
   test("a read that waits for its record does not get it", async () => {

@@ -7,7 +7,7 @@ import { context, createContextKey, ROOT_CONTEXT } from "@opentelemetry/api";
 import type { ContextManager } from "@opentelemetry/api";
 import { LogServer } from "../../../../test/support/log-server.ts";
 import { ServedLog, type ServedLogOptions } from "../../../../test/support/served-log.ts";
-import { decodeBatch, problemOf, ProglogError, silentObserver } from "#base";
+import { decodeBatch, POOLED_HEADER, problemOf, ProglogError, silentObserver } from "#base";
 import type { CallObserver } from "#base";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
 import * as limits from "../limits.ts";
@@ -22,10 +22,14 @@ async function start(
   options: ConnectOptions = {},
 ): Promise<{ server: LogServer; client: Client; methods: string[] } & AsyncDisposable> {
   const methods: string[] = [];
+  const seen = new Set<object>();
   const calls: CallObserver = {
     ...silentObserver,
-    begin: (kind) => {
-      methods.push(kind.method);
+    begin: (kind, facts) => {
+      // The server reports each request of a pooled stream, with the same `facts`.
+      const isPooled = facts.header(POOLED_HEADER) !== undefined;
+      if (!seen.has(facts)) methods.push(isPooled ? "ProduceGroups" : kind.method);
+      seen.add(facts);
       return { span: undefined, received() {}, sent() {}, end() {} };
     },
   };
