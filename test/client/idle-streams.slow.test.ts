@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import { Client as GrpcClient } from "@grpc/grpc-js";
-import { fromServiceError, GRPC_STATUS } from "../../src/api/codecs/index.ts";
+import { fromServiceError, GRPC_STATUS, LOG_METHODS } from "../../src/api/codecs/index.ts";
 import { isShutdownError, isTokenEnded, POOLED_HEADER } from "../../src/base/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
 import { Directory } from "../../src/clients/node/connection/directory.ts";
@@ -19,6 +19,7 @@ import { ServerHealth } from "../../src/clients/node/connection/server-health.ts
 import { type Client, connect, type ConnectOptions } from "../../src/clients/node/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
 import { GrpcConnection } from "../../src/protocols/grpc/connection.ts";
+import { ClientSession } from "../../src/server/service/clients/client-session.ts";
 import { Meter } from "../../src/server/service/index.ts";
 import type { ConnectionLimit } from "../../src/server/service/index.ts";
 import { startCluster } from "../support/cluster.ts";
@@ -169,6 +170,18 @@ test("the server's metrics count and time each request on a stream as a unary ca
   for (const { stream } of opened) stream.end();
   await Promise.all(opened.map(({ status }) => status));
   assert.doesNotMatch(await metrics(), /ProduceGroups|(Schedule|Job)Stream|code="CANCELLED"/);
+});
+
+test("a job on a stream counts towards its client's waiting time", async (t) => {
+  const opened = watchStreams(t);
+  const queue = await open(t, (await startServer(t, RELAXED)).rpcAddress).queue("jobs");
+  await streamOf(opened, () => queue.add(0));
+  const unary = t.mock.method(GrpcClient.prototype, "makeUnaryRequest").mock;
+  const waits = t.mock.method(ClientSession.prototype, "countWait").mock;
+  await queue.add(0);
+  const paths = unary.calls.map((call) => call.arguments[0]);
+  assert.ok(!paths.includes(LOG_METHODS.Schedule.path));
+  assert.equal(waits.calls.filter((call) => call.arguments[0] > 0).length, 1);
 });
 
 test("changes that are unsafe to retry use no stream", async (t) => {

@@ -178,7 +178,7 @@ class RevocableStream extends InterceptedCall {
     const isGraceful = stopsReading || pooled !== undefined;
     const { code, message, details } = error;
     if (stopsReading) stopReading(new ProglogError(code, message, { details, notAppended: true }));
-    else if (pooled !== undefined) pooled.end();
+    else if (pooled !== undefined) pooled.end(error);
     else super.sendStatus(statusOf(error));
     const timer = setTimeout(
       () => stream.close(constants.NGHTTP2_CANCEL),

@@ -46,13 +46,19 @@ export class CallStream {
     });
     call.on("end", () => this.#end({}));
     call.on("cancelled", () => this.#close());
-    openCallOf(call)?.allowPooling({ end: () => this.#end({}) });
+    openCallOf(call)?.allowPooling({ end: (revoked) => this.#endPooled(revoked) });
   }
 
   /** Ends the stream. A request in progress still gets its response, unless it only waits. */
   stop(error: ProglogError): void {
     if (this.#options.onlyWaits === true) this.#isResponding = false;
     this.#end({ error });
+  }
+
+  #endPooled(revoked: ProglogError | undefined): void {
+    const isWaiting = this.#isResponding && this.#options.onlyWaits === true;
+    if (revoked !== undefined && isWaiting) this.stop(revoked);
+    else this.#end({});
   }
 
   async #serve(request: Buffer): Promise<void> {

@@ -62,7 +62,7 @@ import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
 import { RequestStreams } from "./request-streams.ts";
 import { spanOf } from "./watched-call.ts";
-import { handleSchedule, handleWork } from "./work.ts";
+import { handleSchedule, handleStreamedSchedule, handleWork } from "./work.ts";
 
 type ReadCall = ServerWritableStream<Buffer, Buffer>;
 type Respond = CallStreamOptions["respond"];
@@ -101,7 +101,6 @@ export class LogService {
     const batches = batchAppends(topics);
     const statusOf = this.#statusOf;
     const { onClose } = this.#streams;
-    const schedule: Respond = (request, scope) => handleSchedule(this.#work, request, scope);
     const work: Respond = (request, scope) => handleWork(this.#work, request, scope);
     const calling = (respond: Respond) => (call: DuplexCall) =>
       this.#streams.add(call, new CallStream(call, { respond, statusOf, onClose }));
@@ -161,8 +160,12 @@ export class LogService {
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
-      Schedule: unaryCounted(statusOf, (request, call) => schedule(request, scopeOf(call))),
-      ScheduleStream: calling(schedule),
+      Schedule: unaryCounted(statusOf, (request, call) =>
+        handleSchedule(this.#work, request, scopeOf(call)),
+      ),
+      ScheduleStream: calling((request, scope) =>
+        handleStreamedSchedule(this.#work, request, scope),
+      ),
       Work: unaryCounted(statusOf, (request, call) => work(request, scopeOf(call))),
       WorkStream: calling(work),
     };

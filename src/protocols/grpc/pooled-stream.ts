@@ -1,4 +1,5 @@
 import type { ServiceStatus } from "#api/codecs";
+import type { ProglogError } from "#base";
 
 /**
  * A stream of requests that the client keeps for later calls, and has marked with `POOLED_HEADER`. Between requests it
@@ -6,8 +7,11 @@ import type { ServiceStatus } from "#api/codecs";
  * crosses the end of the stream. Other clients may not, so their streams count as running calls.
  */
 export interface PooledStream {
-  /** Ends the stream with the status OK, once the requests that have begun have their responses. */
-  end(): void;
+  /**
+   * Ends the stream with the status OK, once the requests that have begun have their responses. If a permission was
+   * `revoked`, a request that only waits fails with that error instead, because it can outlast the drain timeout.
+   */
+  end(revoked?: ProglogError): void;
 }
 
 /** Observes the requests of a pooled stream. Only the handler knows which request a response belongs to. */

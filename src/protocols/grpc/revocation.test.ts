@@ -16,8 +16,9 @@ import { ServedLog } from "../../../test/support/served-log.ts";
 import { connect as connectClient } from "../../clients/node/index.ts";
 import { Connection } from "../../clients/node/connection/connection.ts";
 import * as api from "#api/codecs";
-import { ProglogError, silentCallObserver } from "#base";
+import { Deferred, ProglogError, silentCallObserver } from "#base";
 import type { CallObserver } from "#base";
+import type { ClusterControl } from "#server/service";
 import { Gate } from "../../server/service/access/gate.ts";
 import type { Authorizer } from "../../server/service/access/gate.ts";
 
@@ -136,6 +137,23 @@ describe("a permission that is revoked, over gRPC", () => {
     assert.equal(opened.callCount(), 1);
     await assert.rejects(client.produce({ value: "too late" }), DENIED);
     assert.equal(log.highWatermark, 2);
+  });
+
+  test("a wait for a job on a pooled stream fails immediately", async (t) => {
+    const whim = new Whim();
+    const asked = new Deferred<void>();
+    const control: ClusterControl = { ask: () => (asked.resolve(), new Promise(() => undefined)) };
+    const log = await ServedLog.start();
+    await using server = await LogServer.start(log, { gate: whim.gate, control });
+    const connection = new Connection(`127.0.0.1:${server.port}`, {});
+    t.after(() => connection.close());
+    const { call } = connection.pooled("WaitForJobsStream");
+    const jobs = [{ partition: 0, offset: 0 }];
+    const request = { log: "orders", group: "g", jobs, waitMs: 30_000 };
+    call.write(api.CONTROL_METHODS.WaitForJobs.encodeRequest(request));
+    await asked.promise;
+    whim.revoke();
+    assert.equal((await collect(call)).error?.code, DENIED.code);
   });
 
   test("a pooled stream that is rejected at its start is observed as one failed call", async () => {

@@ -12,7 +12,7 @@ import { workBudget } from "#server/service";
 import type { WorkCalls } from "#server/service";
 import { held } from "./call-stream.ts";
 import type { RequestScope } from "./call-stream.ts";
-import { openCallOf } from "./open-call.ts";
+import { clientOf, openCallOf } from "./open-call.ts";
 
 export function handleWork(work: WorkCalls, request: Buffer, scope: RequestScope): Promise<Buffer> {
   const open = openCallOf(scope.call);
@@ -36,4 +36,19 @@ export async function handleSchedule(
   const port = { access: open?.access, client: open?.client, signal, holding };
   const results = await work.schedule(decodeScheduleRequest(request), port);
   return held(scope, encodeScheduleResponse(results));
+}
+
+/** Also counts the client's waiting time, which `MeteredCall` does only for unary calls. */
+export async function handleStreamedSchedule(
+  work: WorkCalls,
+  request: Buffer,
+  scope: RequestScope,
+): Promise<Buffer> {
+  const client = clientOf(scope.call);
+  const startedAtMs = client?.clock.monotonic() ?? 0;
+  try {
+    return await handleSchedule(work, request, scope);
+  } finally {
+    client?.countWait(client.clock.monotonic() - startedAtMs);
+  }
 }
