@@ -404,7 +404,7 @@ async function startProxy(address: string, { cut, deny }: { cut?: Cut; deny?: nu
     stream.on("error", () => undefined);
     const name = headers[":path"]?.split("/").at(-1) ?? "";
     const isPooled = POOLED_HEADER in headers;
-    if (deny !== undefined && isPooled && name !== "ProduceGroups") {
+    if (deny !== undefined && isPooled) {
       affected.push(name);
       stream.respond({ ":status": deny }, { endStream: true });
       return;
@@ -457,8 +457,7 @@ describe("a client that makes only one attempt sees no error", () => {
       await using proxy = await startProxy((await startServer(t, RELAXED)).rpcAddress, { deny });
       const { round } = await loneJobs(proxy.client);
       for (let job = 0; job < 4; job++) await round();
-      const expected = STREAMS.filter((name) => name !== "ProduceGroups");
-      assert.deepEqual(proxy.affected.toSorted(), expected);
+      assert.deepEqual(proxy.affected.toSorted(), STREAMS);
     });
   }
 });

@@ -107,3 +107,8 @@ export function streamClosed(cause: ProglogError): ProglogError {
   const details = { reason: STREAM_CLOSED_REASON };
   return new ProglogError("UNAVAILABLE", cause.message, { cause, details });
 }
+
+/** A proxy may pass only the methods that it knows. The server's own denials have an `ErrorInfo`. */
+export function isDeniedByProxy({ code, cause }: ProglogError): boolean {
+  return code === "PERMISSION_DENIED" && !hasErrorInfo(cause);
+}

@@ -1,9 +1,8 @@
-import { hasErrorInfo } from "#api/codecs";
 import { abortError, onAbort, ProglogError } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { activeTrace, withinTrace } from "../plain/caller-trace.ts";
-import { type PooledStream, streamClosed } from "./pooled-stream.ts";
+import { isDeniedByProxy, type PooledStream, streamClosed } from "./pooled-stream.ts";
 import { Deadline, type ThrottledTime } from "./throttling.ts";
 
 /** What a pool needs from its connection. */
@@ -106,8 +105,7 @@ export class StreamPool {
     unsubscribe();
     if (!(outcome instanceof ProglogError)) return outcome;
     if (signal?.aborted) throw abortError(signal);
-    // A proxy may pass only the methods that it knows.
-    const isDenied = outcome.code === "PERMISSION_DENIED" && !hasErrorInfo(outcome.cause);
+    const isDenied = isDeniedByProxy(outcome);
     if (outcome.code !== "UNKNOWN_METHOD" && !isDenied) throw outcome;
     this.#unsupportedUntilMs = performance.now() + limits.streamFallbackMs;
     if (isDenied) throw streamClosed(outcome);

@@ -7,7 +7,7 @@ import {
   type DuplexCall,
   type OpenCall,
 } from "../connection/connection.ts";
-import type { PooledStream } from "../connection/pooled-stream.ts";
+import { isDeniedByProxy, type PooledStream, streamClosed } from "../connection/pooled-stream.ts";
 import { Deadline } from "../connection/throttling.ts";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -77,8 +77,8 @@ export class ProduceGroups {
   /** The number of calls that await a response, and the time of the last response. Both exclude `isUnary` calls. */
   #pendingCount = 0;
   #respondedAtMs = -Infinity;
-  /** False for servers before 0.2.0, which do not have `ProduceGroups`. */
-  #isKnown = true;
+  /** Calls are unary until this time. Servers before 0.2.0 do not have `ProduceGroups`, and a proxy can deny it. */
+  #unsupportedUntilMs = -Infinity;
   #idle: NodeJS.Timeout | undefined;
 
   constructor(calls: Calls) {
@@ -125,7 +125,7 @@ export class ProduceGroups {
       queue.length === 1 &&
       this.#pendingCount === 1 &&
       nowMs - this.#respondedAtMs > (isSafeToRetry ? limits.streamIdleMs : limits.streamBurstMs);
-    if (isAlone || !this.#isKnown) {
+    if (isAlone || nowMs < this.#unsupportedUntilMs) {
       for (const attempt of queue) this.#sendAlone(attempt);
       return;
     }
@@ -226,8 +226,11 @@ export class ProduceGroups {
       if (attempts.length > 0) this.#respondedAtMs = -Infinity;
       groups.takeAll();
       if (error.code === "UNKNOWN_METHOD") {
-        this.#isKnown = false;
+        this.#unsupportedUntilMs = Infinity;
         for (const attempt of attempts) this.#sendAlone(attempt);
+      } else if (pooled !== undefined && isDeniedByProxy(error)) {
+        this.#unsupportedUntilMs = performance.now() + limits.streamFallbackMs;
+        for (const attempt of attempts) this.#settle(attempt, streamClosed(error));
       } else {
         for (const attempt of attempts) this.#settle(attempt, error);
       }
