@@ -304,7 +304,8 @@ export class Leadership {
   #extend(batches: readonly PlacedBatch[], append: AppendToEntry): void {
     const { core, log, deps, session } = this.#options;
     if (this.groups.polls.isEmpty || !this.#isFenced) return;
-    if (this.#isBusy && !log.isAppending(batches)) return;
+    // Most rounds append only their state record, which contains no job.
+    if (this.#isBusy && (batches.length === 1 || !log.isAppending(batches))) return;
     // A retry that is due may be more urgent than the new records, and only a full round makes it ready.
     if (core.nextAtMs <= deps.clock.monotonic() || !session.isLeading()) return;
     const arrivals = attempt(() => arrivalsIn(batches, this.groups));
