@@ -10,6 +10,8 @@ export interface UserRow {
 
 const KAFKA_FSYNC = "Kafka with fsync";
 const KAFKA_DEFAULT = "Kafka default (no fsync)";
+const BULLMQ_FSYNC = "BullMQ with fsync";
+const BULLMQ_DEFAULT = "BullMQ, Redis default (no fsync)";
 
 /** By heading. */
 export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
@@ -162,19 +164,26 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
       against: "BullMQ",
     },
   ],
-  "Jobs with ids": [
-    "enqueue, 64 at a time",
-    "enqueue, one at a time",
-    "enqueue, in bulk",
-    "handle, 64 at a time",
-    "handle, one at a time",
-  ].flatMap((what) => [
-    { row: `jobId, ${what}, against BullMQ`, what, against: "BullMQ with fsync" },
-    {
-      row: `jobId, ${what}, against BullMQ on Redis's defaults`,
-      what,
-      against: "BullMQ, Redis default (no fsync)",
-    },
+  "Jobs with ids": ["enqueue, 64 at a time", "enqueue, in bulk", "handle, 64 at a time"].flatMap(
+    (what) => [
+      { row: `jobId, ${what}, against BullMQ`, what, against: BULLMQ_FSYNC },
+      { row: `jobId, ${what}, against BullMQ on Redis's defaults`, what, against: BULLMQ_DEFAULT },
+    ],
+  ),
+  "One job at a time": Object.entries({
+    "one enqueue with an id": "enqueue",
+    "one delayed enqueue": "enqueue with a delay",
+    "one enqueue and wait": "enqueue, and wait until the job has finished",
+    "handle with concurrency 1": "handle, concurrency 1",
+    "handle with concurrency 10": "handle, concurrency 10",
+    "50 jobs/s, enqueue to handler, p50": "enqueue to handler at 50 jobs/s, p50",
+    "50 jobs/s, enqueue to handler, p99": "enqueue to handler at 50 jobs/s, p99",
+    "50 jobs/s, server CPU time per job": "server CPU time per job at 50 jobs/s",
+    "5 jobs/s, server CPU time per job": "server CPU time per job at 5 jobs/s",
+    "4 jobs/s, fsyncs per job": "fsyncs per job at 4 jobs/s",
+  }).flatMap(([row, what]) => [
+    { row: `${row}, against BullMQ with fsync`, what, against: BULLMQ_FSYNC },
+    { row: `${row}, against BullMQ without fsync`, what, against: BULLMQ_DEFAULT },
   ]),
   "The bare machine": [
     {

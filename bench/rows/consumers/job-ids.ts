@@ -14,7 +14,6 @@ const BULK_JOBS = 1_000;
 const WARM_UP: Enqueue = { loops: 2, records: 10_000, jobsPerCall: 1 };
 const SHAPES: Readonly<Record<string, Enqueue>> = {
   [`${CONCURRENCY} at a time`]: { loops: CONCURRENCY, records: 10_000, jobsPerCall: 1 },
-  "one at a time": { loops: 1, records: 1_000, jobsPerCall: 1 },
   "in bulk": { loops: 1, records: 5_000, jobsPerCall: BULK_JOBS },
 };
 

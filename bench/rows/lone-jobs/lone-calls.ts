@@ -16,6 +16,7 @@ interface Load {
   readonly name: string;
   /** Per round. */
   readonly jobs: number;
+  readonly rounds?: number;
   /** The result is in jobs per second. */
   readonly run: (side: Side, jobs: number) => Promise<Costed<number>>;
   readonly rateGoal?: Goal;
@@ -25,6 +26,8 @@ interface Load {
 const WARM_UP_ROUNDS = 3;
 /** The usual five rounds cannot resolve a difference of 5 %. */
 const ROUNDS = 12;
+/** Each of these rounds starts a new worker, and compilation and garbage collection vary its CPU time by a third. */
+const HANDLING_ROUNDS = 60;
 const CPU_GOAL: Goal = { is: "<=", bound: 1.05 };
 
 const WITH_ID: Load = {
@@ -57,6 +60,7 @@ function handling(concurrency: number, jobsPerRound: number): Load {
   return {
     name: `handle with concurrency ${concurrency}`,
     jobs: jobsPerRound,
+    rounds: HANDLING_ROUNDS,
     async run(side, jobs) {
       await side.lone(queue, "fill", jobs);
       return side.lone(queue, "handle", { jobs, concurrency });
@@ -66,11 +70,11 @@ function handling(concurrency: number, jobsPerRound: number): Load {
 }
 
 async function compare(context: RowContext, sides: readonly Side[]): Promise<RowResult[]> {
-  const rounds = context.quick ? pairsOf(context) : ROUNDS;
   const results: RowResult[] = [];
   const ourRates = new Map<Load, number>();
   await startWorkers(sides);
   for (const load of LOADS) {
+    const rounds = context.quick ? pairsOf(context) : (load.rounds ?? ROUNDS);
     const jobs = load.jobs / (context.quick ? 4 : 1);
     await inTurns(sides, WARM_UP_ROUNDS, (side) => load.run(side, jobs));
     const measured = await inTurns(sides, rounds, (side) => load.run(side, jobs));
