@@ -21,6 +21,7 @@ const BYTES_MAX = limits.largeBatchBytesMax;
 const DECODERS: Readonly<Record<string, Decode>> = {
   ProduceGroup: (bytes) => codecs.decodeProduceGroup(bytes).parts.map(codecs.decodeProduceRequest),
   ProduceBatchRequest: codecs.splitProduceBatchRequest,
+  WaitForJobsRequest: codecs.CONTROL_METHODS.WaitForJobs.decodeRequest,
   WorkRequest: (bytes) => codecs.decodeWorkRequest(bytes, workBudget()),
 };
 
