@@ -129,8 +129,8 @@ async function crashAndDamage(server: Agent, dataDir: string): Promise<void> {
   writeFileSync(path, bytes);
 }
 
-/** An idle log stores its commit index after `idleFenceDelayMs`, which is a second. No event tells that. */
-const IDLE_MS = 2_000;
+/** An idle log stores its commit index, and how far it is synced, after `idleFenceMs`. No event tells that. */
+const IDLE_MS = 1_000;
 
 async function namesAt({ httpAddress }: Agent): Promise<string[]> {
   const answer = await fetch(`http://${httpAddress}/v1/topics`);

@@ -9,7 +9,7 @@ import * as limits from "../../src/storage/log/limits.ts";
 import { CRASHES } from "./crash-points.ts";
 import { ONE_SEGMENT, readEach, SEGMENT } from "./damage.ts";
 import { ManualClock } from "./manual-clock.ts";
-import { appendBatch, openOn, prepare } from "./workload.ts";
+import { appendBatch, DIRECTORY, openOn, prepare } from "./workload.ts";
 
 const PATH = `${SEGMENT}.log`;
 const GROUPS_FOR_ZEROS = limits.zerosAfterGroups + 2;
@@ -81,6 +81,34 @@ test("a long pause cuts the zeros, and stores the commit index in a fence", asyn
   assert.deepEqual([rig.zeroBytes, log.entries.sizeBytes], [0, sizeBytes + FENCE_BYTES]);
   assert.equal((await openOn(rig.disk.clone(), ONE_SEGMENT)).commitIndex, log.lastIndex);
   assert.deepEqual(await rig.callsOf(() => rig.pause(10 * limits.idleFenceDelayMs)), []);
+});
+
+describe("the commit index after a short pause", () => {
+  const STATE = `${DIRECTORY}/raft.state`;
+  const COMMIT_INDEX_AT = 16_384 + 56;
+
+  async function committedLog(): Promise<PausingLog> {
+    const rig = await PausingLog.after(GROUPS_FOR_ZEROS);
+    await rig.append(3);
+    rig.log.setCommitIndex(rig.log.lastIndex - 1);
+    await rig.pause();
+    assert.ok(rig.zeroBytes > 0, "no idle fence is written yet");
+    return rig;
+  }
+
+  test("survives a crash", async () => {
+    const { log, disk } = await committedLog();
+    assert.equal((await openOn(disk.clone(), ONE_SEGMENT)).commitIndex, log.lastIndex - 1);
+  });
+
+  test("is ignored if its checksum fails, and the mark still counts", async () => {
+    const { log, disk } = await committedLog();
+    const copy = disk.clone();
+    copy.medium.overwrite(STATE, COMMIT_INDEX_AT, Uint8Array.of(1));
+    copy.medium.overwrite(PATH, log.entries.sizeBytes - 1, Uint8Array.of(0xff));
+    const reopened = await openOn(copy, ONE_SEGMENT);
+    assert.deepEqual([reopened.commitIndex, reopened.repairs.damage.length], [0, 1]);
+  });
 });
 
 test("the first append after a long pause does not wait for the mark", async () => {

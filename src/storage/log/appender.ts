@@ -61,10 +61,10 @@ export interface AppenderDeps {
  * appender queues a snapshot of the log state (`Roll`) behind the pending entries. Once those entries
  * are durable, the appender creates the next segment from that snapshot.
  *
- * No fence covers the last group before a pause, so the appender then saves the synced mark. That takes one fsync, and
- * unlike a fence, the mark cannot share a damaged sector with the group. Only after a longer pause does the appender
- * truncate its preallocated zeros and write a fence, because a log with a few appends per second would otherwise do
- * that for each of them.
+ * No fence covers the last group before a pause, so the appender then saves the synced mark and the commit index. That
+ * takes one fsync, and unlike a fence, the mark cannot share a damaged sector with the group. Only after a longer pause
+ * does the appender truncate its preallocated zeros and write a fence, because a log with a few appends per second would
+ * otherwise do that for each of them.
  *
  * Invariants: writes never overlap; a group is written only after the previous one was fsynced
  * (unless fsync is relaxed); `written` never exceeds the content of the file; after a failure,
@@ -276,7 +276,8 @@ export class Appender {
   /** How far the log is durable now. The state file stores this, so that recovery can detect a truncated segment. */
   get mark(): SyncedMark {
     const { firstIndex, sizeBytes } = this.#segments.active;
-    return syncedMarkAt(this.#durable, firstIndex, sizeBytes);
+    const commitIndex = Math.min(this.#commitIndex, this.#durable.index - 1);
+    return syncedMarkAt(this.#durable, firstIndex, sizeBytes, commitIndex);
   }
 
   /** Waits for any running truncation, writes all queued entries and a final fence, then closes the file. */

@@ -256,7 +256,7 @@ export const sideFileBytesMax: number = 64 * MiB;
 export const idleFenceMs = 20;
 /**
  * After this long without an append, the log also truncates its preallocated zeros, and writes a fence without entries
- * (an *idle fence*), which stores the commit index. With relaxed fsync, it does that after `idleFenceMs`.
+ * (an *idle fence*). With relaxed fsync, it does that after `idleFenceMs`.
  */
 export const idleFenceDelayMs = 1_000;
 /** While appends continue, how often the log records its durable position (the synced mark) in `raft.state`. */

@@ -50,6 +50,8 @@ export interface SyncedMark {
   /** First index and size of the active segment. */
   readonly segment: number;
   readonly segmentBytes: number;
+  /** At most `index`; 0 if unknown. */
+  readonly commitIndex: number;
   /** The log was closed cleanly and not changed since. */
   readonly clean: boolean;
   /**
@@ -67,10 +69,11 @@ export function syncedMarkAt(
   end: Omit<Cursor, "appendedAt">,
   segment: number,
   segmentBytes: number,
+  commitIndex = 0,
 ): SyncedMark {
   const { index, term, offset: nextOffset } = end;
   const flags = { clean: false, cutting: false };
-  return { index: index - 1, term, nextOffset, segment, segmentBytes, ...flags };
+  return { index: index - 1, term, nextOffset, segment, segmentBytes, commitIndex, ...flags };
 }
 
 const CLEAN = 1;
@@ -89,6 +92,8 @@ const CUTTING = 2;
  *   changes the copy.
  * - The synced mark: magic "PLMK" u32 · version u32 · checksum u32 · flags u32 (1: clean, 2: cutting) ·
  *   index u64 · term u64 · next offset u64 · segment u64 · segment length u64.
+ * - Directly after the mark: the commit index u64 · checksum u32 (CRC-32 of the mark and the commit index). Releases up
+ *   to 0.8.0 ignore these bytes, and invalidate them when they move the mark.
  */
 const COPY_AT = [0, 8192] as const;
 const MARK_AT = 16384;
@@ -99,7 +104,9 @@ const MARK_MAGIC = 0x4b4d4c50; // "PLMK"
 const VERSION = 1;
 const DAMAGED_FLAG = 0x10000;
 const COPY_HEAD_BYTES = 56;
-const MARK_BYTES = 56;
+const MARK_HEAD_BYTES = 56;
+const MARK_CHECKSUM_AT = MARK_HEAD_BYTES + 8;
+const MARK_BYTES = MARK_CHECKSUM_AT + 4;
 const CREATION_MARK_BYTES = 8;
 assert(limits.configurationBytesMax + COPY_HEAD_BYTES <= SLOT_BYTES, "a copy fits into its slot");
 
@@ -344,21 +351,26 @@ function encodeMark(mark: SyncedMark): Uint8Array {
   putU64(bytes, 32, mark.nextOffset);
   putU64(bytes, 40, mark.segment);
   putU64(bytes, 48, mark.segmentBytes);
-  putU32(bytes, 8, checksum(bytes));
+  putU32(bytes, 8, checksum(bytes.subarray(0, MARK_HEAD_BYTES)));
+  putU64(bytes, MARK_HEAD_BYTES, mark.commitIndex);
+  putU32(bytes, MARK_CHECKSUM_AT, crc32(bytes.subarray(0, MARK_CHECKSUM_AT)));
   return bytes;
 }
 
 function decodeMark(bytes: Uint8Array): SyncedMark | undefined {
   if (getU32(bytes, 0) !== MARK_MAGIC) return undefined;
-  if (getU32(bytes, 8) !== checksum(bytes)) return undefined;
+  if (getU32(bytes, 8) !== checksum(bytes.subarray(0, MARK_HEAD_BYTES))) return undefined;
   rejectOtherVersion(getU32(bytes, 4));
   const flags = getU32(bytes, 12);
+  const hasCommitIndex =
+    getU32(bytes, MARK_CHECKSUM_AT) === crc32(bytes.subarray(0, MARK_CHECKSUM_AT));
   return {
     index: getU64(bytes, 16),
     term: getU64(bytes, 24),
     nextOffset: getU64(bytes, 32),
     segment: getU64(bytes, 40),
     segmentBytes: getU64(bytes, 48),
+    commitIndex: hasCommitIndex ? getU64(bytes, MARK_HEAD_BYTES) : 0,
     clean: flags === CLEAN,
     cutting: flags === CUTTING,
   };

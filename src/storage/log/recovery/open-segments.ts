@@ -213,7 +213,10 @@ async function openUnclean(
   await settle(file, segment.isSorted ? { ...result, damage: [] } : result, side.salt);
   segment.useIndexes(indexes);
   segment.shrink(result.endPosition, result.cursor);
-  const commitIndex = Math.max(side.commitIndex, result.commitIndex);
+  // After a short pause, only the mark has the last commit index. It does not apply to a log that has lost its end.
+  const isMarkReached = durable !== undefined && durable.index < result.cursor.index;
+  const marked = isMarkReached ? durable.commitIndex : 0;
+  const commitIndex = Math.max(side.commitIndex, result.commitIndex, marked);
   const { tornBytes } = result;
   const damage = result.damage.filter((range) => range.fence === undefined);
   segment.noteDamage(damage);
