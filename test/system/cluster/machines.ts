@@ -21,7 +21,8 @@ export interface Block {
   readonly text: string;
 }
 
-const PIECE = /^## (.+)$|<!-- test: (.+?) -->\n\n```sh\n([^]*?)```/gm;
+/** `Ctrl-C` names no machine, but marks a program for `test/repository/snippets.ts`. */
+const PIECE = /^## (.+)$|<!-- test: (?!Ctrl-C)(.+?) -->\n\n```sh\n([^]*?)```/gm;
 
 /** The code blocks after `<!-- test: where -->` in a page, with their headings. */
 export function findBlocks(markdown: string): Block[] {
