@@ -114,8 +114,8 @@ export class ClusterLog {
     this.#forwarder = new Forwarder({
       local: replica,
       ask,
-      // Clients' deadlines are in real time, even if `clock` is that of a test server.
-      clock: systemClock,
+      // Clients' deadlines are in real time, even if `clock` is that of a test server or of the simulator.
+      clock: { now: () => systemClock.now(), monotonic: () => clock.monotonic() },
       random,
       observer,
       schedule,

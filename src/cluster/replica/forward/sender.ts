@@ -76,7 +76,7 @@ export type AskLeader = (
 export interface ForwarderDeps {
   readonly local: LocalReplica;
   readonly ask: AskLeader;
-  readonly clock: Clock;
+  readonly clock: Pick<Clock, "now" | "monotonic">;
   readonly random: Random;
   readonly observer: Observer;
   /** Runs a task soon, after pending input was processed. */
