@@ -37,6 +37,8 @@ async function runFiles(): Promise<void> {
     await load(file.path);
     // Node runs tests in the order of their creation.
     await test(END, () => undefined);
+    // If a test mocks a method twice, Node restores the first mock, which would stop the clock of later files.
+    Reflect.deleteProperty(performance, "now");
     while (hasMore(stillOpen(), open)) await pause(LOOK_MS);
   }
 }

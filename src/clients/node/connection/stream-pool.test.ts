@@ -28,7 +28,7 @@ class FakeCall extends EventEmitter {
 /** Unary calls succeed immediately, and those on a stream when the test responds. One call has succeeded. */
 async function start(t: TestContext, tokens?: TokenSource) {
   t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
-  t.mock.method(performance, "now", () => Date.now());
+  const now = t.mock.method(performance, "now", () => Date.now());
   const transport = { isOpen: true, ref: () => undefined, unref: () => undefined };
   t.mock.method(TransportCall, "of", () => transport);
   const calls: FakeCall[] = [];
@@ -62,7 +62,7 @@ async function start(t: TestContext, tokens?: TokenSource) {
   assert.equal(await send(), "unary");
   const states = (): string[] => calls.map(({ state }) => state);
   const pass = (ms: number): void => t.mock.timers.tick(ms);
-  return { calls, throttled, transport, send, respond, round, states, pass };
+  return { calls, throttled, transport, send, respond, round, states, pass, now };
 }
 
 test("a stream is reused until it has been idle for long, and the next call is unary", async (t) => {
@@ -75,10 +75,10 @@ test("a stream is reused until it has been idle for long, and the next call is u
 });
 
 test("a stream is replaced when it is old, or its connection is closing", async (t) => {
-  const { transport, round, states } = await start(t);
+  const { transport, round, states, now } = await start(t);
   await round();
   t.mock.getter(PooledStream.prototype, "idleMs", () => 0);
-  t.mock.method(performance, "now", () => 0);
+  now.mock.mockImplementation(() => 0);
   t.mock.timers.setTime(limits.streamAgeMsMax);
   await round();
   assert.deepEqual(states(), ["ended", "open"]);
