@@ -16,7 +16,9 @@ import {
   redriveBehind,
   scanAll,
   settledOf,
+  unionOf,
   within,
+  without,
 } from "#groups/consumers/core";
 import type { Group, Ranges } from "#groups/consumers/core";
 import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
@@ -66,9 +68,15 @@ export function settleLetters(
   const { topics, observer } = groups.deps;
   const { topicId, lowestOffset: lowest, stableOffset: end } = letters;
   if (keyHashes?.size) scanLetters(groups, group);
-  const chosen = attempt(() =>
-    chooseLetters(group, { topicId, lowest, end, keyHashes }, { redrive, discard }),
-  );
+  // The cursor passes over erased letters. One that is behind the cursor would get a lane, and count as a waiting job.
+  const erased = [...(keyHashes?.keys() ?? [])]
+    .filter((offset) => letters.isErased(offset))
+    .map((from) => ({ from, to: from + 1 }));
+  const change = {
+    redrive: without(unionOf(...redrive), unionOf(...erased)),
+    discard: [...discard, ...erased],
+  };
+  const chosen = attempt(() => chooseLetters(group, { topicId, lowest, end, keyHashes }, change));
   if (chosen instanceof ProglogError) throw reported(observer, chosen, group.owner);
   if (chosen.redrive.length > 0) markEnds(groups, group);
   return {

@@ -81,6 +81,22 @@ test("a redrive keeps a key's order over several entries, omits erased letters, 
     assert.equal(await drain(rig), "0 2 4 5");
   }));
 
+for (const order of ["key", "none", "partition"] as const) {
+  test(`order ${order}: an erased letter behind a running redrive does not become a waiting job`, () =>
+    withRig(async (rig) => {
+      const running = await block(rig, jobs(2), 1, order);
+      await rig.replica.eraser.eraseRecords(LETTERS, { from: 0, to: 1 });
+      assert.equal(await (await rig.consumers.loaded()).redrive(KEY), 0);
+      const counts = async () => (await rig.consumers.jobs()).counts(KEY, CALLER);
+      const expected = { waiting: 0, delayed: 0, active: 1, retrying: 0, dead: 0 };
+      assert.deepEqual(await counts(), expected);
+      await rig.failOver();
+      assert.deepEqual(await counts(), expected);
+      await rig.report(resultOf(running));
+      assert.equal(await statesOf(rig), "unknown finished");
+    }));
+}
+
 test("a letter that is erased after its read is not copied", (t) =>
   withRig(async (rig) => {
     await block(rig, jobs(2), 1);
