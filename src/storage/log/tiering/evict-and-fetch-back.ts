@@ -408,6 +408,13 @@ async function secureIndexes(
     try {
       if (extension !== "side") await durably(file.sync());
       indexBytes += await file.size();
+    } catch (error) {
+      // A failed fsync leaves the pages cached and clean. The next attempt, even after a restart, would read an intact
+      // file, and its fsync would succeed without writing anything. Deleting the file makes that attempt rebuild it.
+      if (extension !== "side") {
+        await disk.unlink(segment.path(extension)).catch(() => undefined);
+      }
+      throw error;
     } finally {
       await file.close();
     }

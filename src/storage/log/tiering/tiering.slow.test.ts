@@ -597,6 +597,20 @@ test("damage to the list, an index or a .kept file loses nothing", async () => {
   await assert.rejects(open(disk), { code: "DATA_LOSS" }, "no row can be rebuilt without an index");
 });
 
+for (const path of [".index", ".time", ".parts"]) {
+  test(`an eviction after a failed fsync of a ${path} file makes that file durable`, async () => {
+    const { disk, log, source, content, segments } = await archived(20);
+    const fault = disk.inject({ kind: "sync", path }, { error: "EIO", keep: 0 });
+    await assert.rejects(settle(log), { code: "STORAGE_FAILED" });
+    assert.equal(fault.hits, 1);
+    const restarted = disk.kill("none");
+    await settle(await open(restarted, source));
+    assertEvicted(restarted, segments);
+    await using again = await open(restarted.crash({ keep: "none" }), source);
+    assert.deepEqual(await contentOf(again), content);
+  });
+}
+
 test("after a crash at each step of an eviction, the segment is whole or cold", async () => {
   const { disk, log, source, content, segments } = await archived(20);
   for (const crashed of await crashesIn(disk, () => settle(log))) {
