@@ -257,6 +257,9 @@ export class Reclaim {
     const work = async (): Promise<void> => {
       for (const each of waiting) {
         if (loop.signal.aborted || keptBytesOf(each) >= this.#rewriter.availableBytes()) break;
+        // Merging can become allowed during a pass, when the feature level is found to be committed. Rewriting many
+        // small segments one by one frees no disk block, and the index files that it writes can fill the disk.
+        if (this.#isMerged(each)) continue;
         if (await loop.attempt(() => this.#freeIn(each, rate))) {
           this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
         }

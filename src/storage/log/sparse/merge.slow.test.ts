@@ -91,6 +91,23 @@ test("segments with emptied runs shrink once the level is raised", async () => {
   await checkWhole(rig);
 });
 
+test("a pass stops rewriting single segments once merges are allowed", async () => {
+  let rewrites = 0;
+  const commitLevel = (_level: string, event: string): void => {
+    if (event === "log.segment-rewritten" && ++rewrites === 1) log.setCommitIndex(log.lastIndex);
+  };
+  const { log, rig } = await filled(100, { observer: { ...silentObserver, log: commitLevel } }, 5);
+  rig.put(ENTRY_TYPE.featureLevel, Uint8Array.of(6, 0, 0, 0));
+  await log.sync();
+  await log.retention.reclaim.run();
+  assert.ok(rewrites > 0, "the pass began before the level was committed");
+  assert.ok(rewrites <= limits.rewritesMax, `${rewrites} segments were rewritten`);
+  await rig.commit();
+  await log.retention.reclaim.run();
+  assert.equal(log.entries.segmentCount, 3);
+  await checkWhole(rig);
+});
+
 test("what is only dropped is not read, and a second pass changes nothing", async () => {
   const { disk, log } = await newLog({ segmentBytesMax: 1_000_000 });
   const rig = rigOf(log);
