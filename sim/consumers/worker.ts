@@ -2,7 +2,7 @@ import { ProglogError, seededRandom } from "../../src/base/index.ts";
 import { GroupConsumer } from "../../src/clients/core/index.ts";
 import type { RecordInput, WorkRequest, WorkResponse } from "../../src/base/index.ts";
 import type { Delivery, WorkerPorts } from "../../src/clients/core/index.ts";
-import { Process } from "../world/index.ts";
+import { HANDLER_FAILURE, Process } from "../world/index.ts";
 import type { Item, LeaseChecker } from "./checker.ts";
 import type { Servers } from "./servers.ts";
 import type { Stage } from "./stage.ts";
@@ -116,7 +116,7 @@ export class WorkerProcess {
     await this.#sleep(stage.around(natures.includes("slow") ? 1.5 * leaseMs : 10));
     if (natures.includes("fails") || natures.includes("flaky")) {
       if (items.length === 1) (items[0] as Item).failures += 1;
-      throw new Error("the handler failed");
+      throw HANDLER_FAILURE;
     }
     const stopped = new Set<string>();
     for (const [at, item] of items.entries()) {

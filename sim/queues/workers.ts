@@ -2,14 +2,12 @@
 import { type ConsumerOrder, type RecordInput, seededRandom } from "../../src/base/index.ts";
 import { GroupConsumer } from "../../src/clients/core/index.ts";
 import type { Delivery, WorkerPorts } from "../../src/clients/core/index.ts";
-import { Process } from "../world/index.ts";
+import { HANDLER_FAILURE, Process } from "../world/index.ts";
 import { GROUP_OF, idOf, jobName, type JobTopic, ORDERS, PARCELS, valueOf } from "./jobs.ts";
 import type { Stage } from "./stage.ts";
 
 const LEASE_MS = 3_000;
 const BATCH_RECORDS = 8;
-/** The log stores a failure's stack. Its file paths would make a seed's run depend on the checkout's directory. */
-const FAILURE = Object.assign(new Error("the handler failed"), { stack: "" });
 
 /** What the handler does with an order that is appended after the storm. */
 export interface Plan {
@@ -75,7 +73,7 @@ export class Workers {
 
   #pack(records: readonly Delivery[]): void {
     const stage = this.#stage;
-    if (stage.isStormy && stage.chance(0.05)) throw FAILURE;
+    if (stage.isStormy && stage.chance(0.05)) throw HANDLER_FAILURE;
     const stopped = new Map<string, Delivery>();
     for (const record of records) {
       const id = idOf(record.value);

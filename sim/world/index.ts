@@ -16,3 +16,4 @@ export { drawSwarm, QUIET, type Swarm } from "./swarm.ts";
 export { hashText } from "./transcript.ts";
 export { Turn } from "./turn.ts";
 export { exponential, World } from "./world.ts";
+export { HANDLER_FAILURE } from "./handler-failure.ts";
