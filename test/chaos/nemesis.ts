@@ -5,7 +5,7 @@ import { diskFaults } from "./faults/disk.ts";
 import { MEMBER_FAULTS } from "./faults/members.ts";
 import { NETWORK_FAULTS } from "./faults/network.ts";
 import { PROCESS_FAULTS } from "./faults/process.ts";
-import { REPAIRS, upgradeFault } from "./faults/repairs.ts";
+import { finalizeFault, REPAIRS, upgradeFault } from "./faults/repairs.ts";
 import { SPELLS } from "./faults/spells.ts";
 import { isAlone, TRACKS, Stage } from "./faults/stage.ts";
 import type { Fault, FaultEvent, Track, StageDeps } from "./faults/stage.ts";
@@ -21,8 +21,9 @@ const GAP_MS_MAX = 3_000;
  */
 const HEALING_MS_FROM = 15_000;
 const HEALING_MS_TO = 45_000;
-/** The shares of a run for the upgrade, and for a storm between two repairs. */
+/** The shares of a run for the upgrade, for the time before its finalization, and for a storm between two repairs. */
 const UPGRADE_SHARE = 1 / 8;
+const UNFINALIZED_SHARE = 1 / 3;
 const STORM_SHARE = 1 / 4;
 const STORM_MS_MAX = 45_000;
 /** The storm before a spell is shorter, so that a run of five minutes has time for all of them. */
@@ -64,7 +65,8 @@ export class Nemesis {
     this.#atlas = new Atlas(lab, watch);
     const all = [
       ...[...NETWORK_FAULTS, ...PROCESS_FAULTS, ...diskFaults(this.#atlas), ...MEMBER_FAULTS],
-      ...[...REPAIRS, ...SPELLS, upgradeFault(runMs * UPGRADE_SHARE), ...more],
+      ...[...REPAIRS, ...SPELLS, upgradeFault(runMs * UPGRADE_SHARE)],
+      ...[finalizeFault(runMs * UNFINALIZED_SHARE), ...more],
     ];
     const unknown = only?.find((kind) => !all.some((fault) => fault.kind === kind));
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
@@ -77,16 +79,16 @@ export class Nemesis {
     this.possible = chosen.filter(({ kind }) => !(kind in this.missing));
   }
 
-  /** How often each repair and each spell occurred. A run needs all of them, and a finished upgrade. */
+  /** How often each repair, each spell and the finalization occurred. A run needs all of them, and a finished upgrade. */
   get needed(): Record<string, number> {
-    const alone = this.possible
-      .filter(({ track }) => isAlone(track))
+    const required = this.possible
+      .filter(({ kind, track }) => isAlone(track) || kind === "finalize")
       .map(
         ({ kind, track }) =>
           [`${track}s "${kind}"`, this.events.filter((each) => each.kind === kind).length] as const,
       );
     return {
-      ...Object.fromEntries(alone),
+      ...Object.fromEntries(required),
       "finished upgrades": Number(this.#options.lab.isUpgraded),
     };
   }

@@ -70,6 +70,28 @@ export function upgradeFault(overMs: number): Fault {
   };
 }
 
+/** Finalizes the upgrade, but not before `fromMs`, so that this version first runs at the release's feature level. */
+export function finalizeFault(fromMs: number): Fault {
+  let isFinalized = false;
+  return {
+    kind: "finalize",
+    track: "upgrade",
+    title: "the upgrade is finalized, which raises the feature level",
+    async run(stage) {
+      const { lab, histories } = stage;
+      if (isFinalized || !lab.isUpgraded || histories.journal.nowMs < fromMs) return false;
+      await using operator = lab.operator();
+      // Other faults can interrupt the call, or hide a server's version. The next turn tries again.
+      const response = await operator
+        .ask("FinalizeUpgrade", { confirm: true })
+        .catch(() => undefined);
+      isFinalized = response !== undefined && response.featureLevel === response.supportedLevel;
+      stage.target = "the cluster";
+      return isFinalized;
+    },
+  };
+}
+
 /** Pauses servers briefly and together, as a busy host does, until the signal is aborted. */
 export async function pauseRepeatedly(
   places: readonly Place[],

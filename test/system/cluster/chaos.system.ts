@@ -8,7 +8,7 @@ import { makeFolder } from "../../support/program.ts";
 /** Few kinds, so that each has its turn. */
 const FAULTS = [
   ...["kill", "pause", "partition", "worker-kill", "worker-long-pause"],
-  ...["upgrade", "replace", "far-behind"],
+  ...["upgrade", "finalize", "replace", "far-behind"],
 ];
 /** About twice the usual duration. */
 const LATE_MS = 300_000;
