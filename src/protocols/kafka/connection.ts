@@ -1,42 +1,31 @@
 import type { Socket } from "node:net";
-import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
-import type { CallKind, CallObserver, ObservedCall, Sender } from "#base";
+import { Deque, ProglogError, reportLimit } from "#base";
+import type { CallKind, CallObserver, ObservedCall } from "#base";
 import { ClientTable, ConnectionDebts, inFlightAppendsOf, WORKAROUNDS } from "#server/service";
-import type { Account, ClientConnection, ClientSession, ShortSteps } from "#server/service";
+import type { Account, ShortSteps } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
-import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
-import { KAFKA_ERROR } from "./errors.ts";
+import { finish, type KafkaExchange, NO_BYTES } from "./exchange.ts";
 import { ReadAhead } from "./fetch/read-ahead.ts";
 import { Redirects } from "./fetch/redirects.ts";
 import { leadsToRedirect } from "./fetch/route.ts";
 import { FetchSession } from "./fetch/session.ts";
-import { Frames } from "./frames.ts";
+import { RequestInbox } from "./inbox.ts";
 import type { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { KafkaLogin, TOKEN_ENDED } from "./login.ts";
-import {
-  API_VERSIONS,
-  HEARTBEAT,
-  PRODUCE,
-  SASL_AUTHENTICATE,
-  decodeRequestHeader,
-  encodeResponseHeader,
-} from "./messages/index.ts";
+import { API_VERSIONS } from "./messages/index.ts";
 import type { RequestHeader } from "./messages/index.ts";
 import { ResponseOutbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
-import { HANDLERS, supportedVersions } from "./requests/index.ts";
-import type { DecodedRequest, Handler, WriteResponse } from "./requests/index.ts";
-import { RequestMemory } from "./request-memory.ts";
+import { HANDLERS } from "./requests/index.ts";
+import type { Handler } from "./requests/index.ts";
 import type { KafkaMemory } from "./request-memory.ts";
-import { decodeInTurns } from "./decode-in-turns.ts";
-import { areStepsWaiting, ownTurn } from "./long-steps.ts";
+import { Responder, versionsResponse } from "./responder.ts";
 import { ProducePace } from "./throttling.ts";
 import { Timeouts } from "./timeouts.ts";
-import { WireReader, WireWriter } from "./wire.ts";
 
 export interface ConnectionOptions {
   readonly services: KafkaServices;
@@ -52,36 +41,8 @@ export interface ConnectionOptions {
   readonly onRejected: (reason: string, client: string) => void;
 }
 
-/** A request from its arrival until its response is in the outbox. */
-interface KafkaExchange {
-  /** The raw request. Replaced with `NO_BYTES` when its handler starts. */
-  frame: Buffer;
-  readonly bytes: number;
-  /** Undefined for a raw SASL token, which has no Kafka header. */
-  readonly header: RequestHeader | undefined;
-  readonly headerBytes: number;
-  readonly handler: Handler;
-  /** The client that the header names, under the principal that the connection had when the request arrived. */
-  readonly session: ClientSession;
-  readonly memory: RequestMemory;
-  /** A `waiting` request waits for earlier requests, and a `queued` request waits for memory. */
-  state: "waiting" | "queued" | "running" | "done";
-  /** Undefined if the client expects no response. */
-  response: Buffer[] | undefined;
-}
-
-/** Either processing has begun, or the request must first wait for `workBytes` of memory. */
-type Attempt =
-  | { readonly hasCapacity: true; readonly response: Promise<WriteResponse | undefined> }
-  | { readonly hasCapacity: false; readonly workBytes: number };
-
 const NO_LEADER = "this server has no known leader, but the other servers may have one";
 const TOO_MANY = "the client has reached its connection limit";
-const NO_BYTES: Buffer = Buffer.alloc(0);
-/** The position of the client id's length in a request header. */
-const CLIENT_ID_AT = 8;
-/** Enough of a request for the part of its client id that counts. A character has up to three bytes. */
-const PEEKED_BYTES = CLIENT_ID_AT + 2 + 3 * baseLimits.clientIdCharsMax;
 
 const kinds = new Map<Handler, CallKind>(
   [...HANDLERS.values()].map((handler) => [
@@ -91,7 +52,8 @@ const kinds = new Map<Handler, CallKind>(
 );
 
 /**
- * One connection of a Kafka client. Responses are sent in request order.
+ * One connection of a Kafka client. It decides when each request starts, and when the connection closes. A request goes
+ * from the `RequestInbox` through the `Responder` to the `ResponseOutbox`. Responses are sent in request order.
  *
  * As in Kafka, requests are processed one at a time. The exceptions are consecutive Produce requests and consecutive
  * OffsetCommit requests, which are pipelined so that they can share an fsync. Produce and OffsetCommit never run
@@ -106,11 +68,10 @@ export class KafkaConnection {
   readonly #options: ConnectionOptions;
   readonly #login: KafkaLogin;
   readonly #account: Account;
-  readonly #frames = new Frames();
+  readonly #inbox: RequestInbox;
   readonly #exchanges = new Deque<KafkaExchange>();
+  readonly #responder: Responder;
   readonly #outbox: ResponseOutbox;
-  /** The memory of a large request that has not arrived completely. */
-  #arriving: RequestMemory | undefined;
   /** The total size of the requests that await a response. */
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
@@ -119,14 +80,6 @@ export class KafkaConnection {
    * long the connection has since been holding memory that other requests are waiting for.
    */
   #progress = { bytes: 0, stalledMs: 0 };
-  #clientId = "";
-  #lastSender: Sender | undefined;
-  readonly #clients: ClientConnection;
-  /** The session that has been told the client's software. */
-  #described: ClientSession | undefined;
-  /** The latest Heartbeat request, and when it was last run. See `#repeatHeartbeat`. */
-  #heartbeat: { readonly frame: Buffer; readonly header: RequestHeader; atMs: number } | undefined;
-  readonly #clientHost: string;
   #loginTimer: NodeJS.Timeout | undefined;
   #willProceed = false;
   /** When the latest request arrived or finished. */
@@ -146,15 +99,13 @@ export class KafkaConnection {
     this.#socket = socket;
     this.#options = options;
     this.#login = new KafkaLogin(socket, options.services, (reason) =>
-      options.onRejected(reason, this.#clientId),
+      options.onRejected(reason, this.#inbox.clientId),
     );
     const { remoteAddress = "", remotePort = 0 } = socket;
     this.#account = options.memory.meter.open((reason) => {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
       this.#reject(reason);
     });
-    this.#clients = (options.services.clients ?? new ClientTable()).connectionOf(socket);
-    this.#clientHost = `/${remoteAddress}`;
     this.#state = {
       name: `${remoteAddress}:${remotePort}`,
       number: options.number,
@@ -174,6 +125,24 @@ export class KafkaConnection {
       lastCommit: undefined,
       hasEnded: false,
     };
+    this.#inbox = new RequestInbox({
+      login: this.#login,
+      state: this.#state,
+      clients: (options.services.clients ?? new ClientTable()).connectionOf(socket),
+      memory: options.memory,
+      account: this.#account,
+      onMemory: () => this.#proceed(),
+    });
+    this.#responder = new Responder({
+      services: options.services,
+      login: this.#login,
+      state: this.#state,
+      clientHost: `/${remoteAddress}`,
+      ending: this.#ending.signal,
+      sender: () => this.#inbox.sender,
+      isOver: () => this.#isOver,
+      onStarted: () => this.#proceed(),
+    });
     this.#outbox = new ResponseOutbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     // Keep the socket open after the client's FIN, so that the requests already received can still be processed.
@@ -219,13 +188,13 @@ export class KafkaConnection {
     this.#account.subject = caller.subject;
     const { connectionLimit } = this.#options.services;
     if (connectionLimit?.admit(this.#socket, caller.subject) !== false) return;
-    this.#options.onRejected(TOO_MANY, this.#clientId);
+    this.#options.onRejected(TOO_MANY, this.#inbox.clientId);
     this.disconnect();
   }
 
   /** See `EvictableConnection`. */
   get isIdle(): boolean {
-    const isBusy = this.#exchanges.length > 0 || this.#frames.isPartial || this.#outbox.isBehind;
+    const isBusy = this.#exchanges.length > 0 || this.#inbox.isPartial || this.#outbox.isBehind;
     return !isBusy && performance.now() - this.#usedAtMs >= baseLimits.connectionIdleMs;
   }
 
@@ -273,17 +242,13 @@ export class KafkaConnection {
     const isReading = first !== undefined && first.state !== "waiting" && isRead(first.handler);
     const isSending = this.#outbox.isBehind && isRead(this.#responded);
     if (this.#socket.destroyed || !(isReading || isSending)) return;
-    this.#options.onRejected(TOKEN_ENDED, this.#clientId);
+    this.#options.onRejected(TOKEN_ENDED, this.#inbox.clientId);
     this.disconnect();
   }
 
   #receive(chunk: Buffer): void {
     if (this.#isEnding) return;
-    this.#account.hold(chunk.length);
-    if (this.#arriving?.mayArrive === true) this.#frames.gather();
-    const isCopied = this.#frames.copies(chunk);
-    this.#frames.add(chunk);
-    if (isCopied) freeChunk(chunk);
+    this.#inbox.add(chunk);
     this.#proceedInTurn();
   }
 
@@ -316,7 +281,7 @@ export class KafkaConnection {
     if (!this.#mayRead) this.#socket.pause();
     if (this.#awaitsTurn) return;
     this.#awaitsTurn = true;
-    this.#options.steps.defer(this.#sender, () => {
+    this.#options.steps.defer(this.#inbox.sender, () => {
       this.#awaitsTurn = false;
       if (!this.#socket.destroyed) this.#proceed();
     });
@@ -335,24 +300,13 @@ export class KafkaConnection {
   get #mayRead(): boolean {
     // During shutdown the server discards incoming data, but must keep reading to see the client's FIN.
     if (this.#isEnding) return true;
-    if (this.#login.hasFailed) return false;
-    if (this.#arriving !== undefined) return this.#arriving.mayArrive && !this.#frames.hasMessage;
-    return this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
-  }
-
-  /**
-   * How many bytes the connection may buffer without reserving pool memory. Before authentication, this equals the
-   * maximum request size. An unauthenticated client therefore cannot tie up pool memory by sending an incomplete
-   * request.
-   */
-  get #aheadBytes(): number {
-    return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
+    return !this.#login.hasFailed && this.#inbox.hasCapacity;
   }
 
   /** Whether a request has arrived only in part, and the delay is due to the client rather than to backpressure. */
   get #awaitsRest(): boolean {
     if (this.#state.pace.isHolding) return false;
-    return this.#arriving?.mayArrive ?? (this.#frames.isPartial && this.#mayTake);
+    return this.#inbox.arriving?.mayArrive ?? (this.#inbox.isPartial && this.#mayTake);
   }
 
   get #isFinished(): boolean {
@@ -360,7 +314,7 @@ export class KafkaConnection {
     if (this.#isEnding) return !this.#has(({ state }) => state === "running");
     // After the client's FIN, first finish the buffered and pipelined requests. A producer with acks=0 may close the
     // connection right after sending, and its records would otherwise be lost.
-    if (!this.#state.hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
+    if (!this.#state.hasEnded || (this.#inbox.hasRequest && !this.#isOver)) return false;
     return !this.#has(({ handler }) => handler.isPipelined);
   }
 
@@ -389,96 +343,14 @@ export class KafkaConnection {
     return last.handler.isPipelined && hasBegun && !isFull;
   }
 
-  /**
-   * Moves the next complete request from the receive buffer to `#exchanges`, and returns whether it did. If the request
-   * is large and still incomplete, reserves memory for it so that the rest can be read from the socket.
-   */
+  /** Moves the next complete request from the inbox to `#exchanges`, and returns whether it did. */
   #takeNext(): boolean {
-    if (!this.#frames.isPartial || !this.#mayTake) return false;
-    const { requestBytesMax } = this.#login;
-    if (this.#state.pace.mayHold && this.#arriving === undefined && this.#awaitsQuota()) {
-      return false;
-    }
-    const frame = this.#frames.next(requestBytesMax);
-    if (frame === undefined) {
-      const length = this.#frames.nextLength(requestBytesMax) ?? 0;
-      if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
-      this.#checkFits(length);
-      this.#arriving = new RequestMemory(this.#options.memory, this.#account, this.#sender);
-      this.#arriving.expect(length, () => this.#proceed());
-      return false;
-    }
-    const reader = new WireReader(frame);
-    const { header, handler } = this.#identify(reader);
-    const session = this.#sessionOf(this.#clientId);
-    if (handler.needsLogin && header !== undefined && this.#login.isOpen) {
-      this.#count(session, header, frame);
-    }
-    const memory =
-      this.#arriving ?? new RequestMemory(this.#options.memory, this.#account, this.#sender);
-    const bytes = frame.length;
-    this.#arriving = undefined;
-    this.#bytes += bytes;
-    this.#exchanges.push({
-      frame,
-      bytes,
-      header,
-      headerBytes: bytes - reader.remaining,
-      handler,
-      session,
-      memory,
-      state: "waiting",
-      response: undefined,
-    });
-    this.#account.hold(-bytes - Frames.LENGTH_BYTES);
-    memory.arrived(bytes);
+    const exchange = this.#inbox.isPartial && this.#mayTake ? this.#inbox.take() : undefined;
+    if (exchange === undefined) return false;
+    this.#bytes += exchange.bytes;
+    this.#exchanges.push(exchange);
+    exchange.memory.arrived(exchange.bytes);
     return true;
-  }
-
-  /** Whether the next request is a Produce request that the client's quota delays, or too incomplete to tell. */
-  #awaitsQuota(): boolean {
-    const length = this.#frames.nextLength(this.#login.requestBytesMax);
-    if (length === undefined || length < CLIENT_ID_AT + 2 || !this.#login.isOpen) return false;
-    this.#checkFits(length);
-    const from = CLIENT_ID_AT + 2;
-    if (this.#frames.bytes < Frames.LENGTH_BYTES + from) return true;
-    if (this.#frames.peekInt16() !== PRODUCE.key) return false;
-    const start = this.#frames.peek(Math.min(length, PEEKED_BYTES));
-    const end = Math.min(from + Math.max(0, start.readInt16BE(CLIENT_ID_AT)), length, PEEKED_BYTES);
-    if (start.length < end) return true;
-    return this.#state.pace.holds(this.#sessionOf(start.toString("utf8", from, end)));
-  }
-
-  #sessionOf(clientId: string): ClientSession {
-    const session = this.#clients.session(this.#login.caller?.subject ?? "", clientId);
-    this.#lastSender = session.sender;
-    return session;
-  }
-
-  /** The sender of the latest request. It stands in for that of a request whose header is not decoded yet. */
-  get #sender(): Sender {
-    const { subject } = this.#account;
-    if (this.#lastSender?.subject === subject) return this.#lastSender;
-    return { subject, clientId: this.#clientId };
-  }
-
-  /**
-   * Counts a request of an authenticated client. Earlier requests must not count: the client has no principal yet, and
-   * could use up the quota of any client id.
-   */
-  #count(session: ClientSession, header: RequestHeader, frame: Buffer): void {
-    const { software, pace, debts } = this.#state;
-    session.count(1, Frames.LENGTH_BYTES + frame.length, 0);
-    if (software !== undefined && this.#described !== session) {
-      this.#described = session;
-      session.setSoftware(`${software.name}/${software.version}`);
-    }
-    if (header.apiKey === PRODUCE.key) {
-      pace.charge(session, frame.length);
-      if (pace.mark !== undefined) debts.add(pace.mark.throttle, frame.length);
-    } else if (header.apiKey === HEARTBEAT.key && frame.length <= PEEKED_BYTES) {
-      this.#heartbeat = { frame: Buffer.from(frame), header, atMs: performance.now() };
-    }
   }
 
   /**
@@ -487,57 +359,10 @@ export class KafkaConnection {
    * its session must be able to expire.
    */
   #repeatHeartbeat(): void {
-    const last = this.#heartbeat;
-    if (last === undefined || this.#state.hasEnded || this.#login.hasTokenEnded) return;
-    if (performance.now() - last.atMs < limits.kafkaHeldHeartbeatMs) return;
-    last.atMs = performance.now();
-    const { frame, header } = last;
-    const handler = HANDLERS.get(HEARTBEAT.key) as Handler;
-    const memory = new RequestMemory(this.#options.memory, this.#account, this.#sender);
-    const reader = new WireReader(frame);
-    decodeRequestHeader(reader);
-    const session = this.#sessionOf(header.clientId ?? "");
-    const call = this.#callOf({ handler, session, memory, bytes: frame.length }, header);
+    if (this.#state.hasEnded || this.#login.hasTokenEnded) return;
+    const heartbeat = this.#inbox.takeDueHeartbeat();
     // The client's own next heartbeat reports any error.
-    handler
-      .decode(reader, header.apiVersion)
-      .respond(call)
-      .catch(() => undefined);
-  }
-
-  /**
-   * Rejects a request that is larger than the process's entire request memory. Without this check, `Meter` would still
-   * close the connection, but only after the request had used up the memory that other requests need.
-   */
-  #checkFits(length: number): void {
-    const { bytesMax } = this.#options.memory.meter;
-    if (length <= bytesMax) return;
-    // Leave the request's length out of the error text. The server logs only a limited number of distinct messages, and
-    // attempts with different lengths would use up that limit.
-    throw invalid(
-      `a request exceeds the ${Math.floor(bytesMax)} bytes of memory available for requests: increase the server's memory, or reduce the client's maximum request size`,
-    );
-  }
-
-  #identify(reader: WireReader): Pick<KafkaExchange, "header" | "handler"> {
-    if (this.#login.isBare) {
-      return { header: undefined, handler: HANDLERS.get(SASL_AUTHENTICATE.key) as Handler };
-    }
-    const header = decodeRequestHeader(reader);
-    const { apiKey, apiVersion, clientId } = header;
-    this.#clientId = clientId ?? "";
-    this.#account.identify(this.#clientId);
-    const handler = HANDLERS.get(apiKey);
-    if (
-      handler !== undefined &&
-      (handler.api.supports(apiVersion) || apiKey === API_VERSIONS.key)
-    ) {
-      return { header, handler };
-    }
-    const what = handler === undefined ? `API ${apiKey}` : handler.name;
-    throw invalid(
-      `the client uses ${what} version ${apiVersion}, which this server does not support`,
-    );
+    if (heartbeat !== undefined) this.#responder.repeat(heartbeat);
   }
 
   #sendResponses(): void {
@@ -575,7 +400,7 @@ export class KafkaConnection {
       if (this.#exchanges.length > 1) return false;
       // Reset the connection (RST) to make the client try another server. No Metadata error code has that effect on all
       // clients, and kafkajs moves on to its next bootstrap server only after a reset.
-      this.#options.onRejected(rejection, this.#clientId);
+      this.#options.onRejected(rejection, this.#inbox.clientId);
       if (loginEnd === undefined) this.#options.reset();
       // A reset could discard responses that are still on their way.
       else this.drain(serviceLimits.drainTimeoutMs);
@@ -586,24 +411,15 @@ export class KafkaConnection {
       const message = `the client sent ${handler.name} before it authenticated: ${remedy}`;
       throw new ProglogError("UNAUTHENTICATED", message);
     }
-    if (header === undefined || handler.api.supports(header.apiVersion)) {
-      void this.#run(last);
-      return true;
-    }
-    // The client sent an unsupported version of ApiVersions. That is normal, because clients try their newest version
-    // first. Respond in version 0 with the list of supported versions, so that the client can retry with one of them.
-    const writer = newFrame();
-    const { apiKey, correlationId } = header;
-    encodeResponseHeader(writer, { apiKey, apiVersion: 0, correlationId });
-    API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
-    finish(last, framed(writer));
+    if (header === undefined || handler.api.supports(header.apiVersion)) void this.#run(last);
+    else finish(last, versionsResponse(header));
     return true;
   }
 
   /** Returns the reason why the client should use another server, if there is one. */
   #rejectionOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability, connectionLimit } = this.#options.services;
-    if (connectionLimit?.identify(this.#socket, this.#clientId) === false) return TOO_MANY;
+    if (connectionLimit?.identify(this.#socket, this.#inbox.clientId) === false) return TOO_MANY;
     if (header !== undefined && leadsToRedirect(header, this.#options.services)) return undefined;
     if (availability?.isCutOff() === true) return NO_LEADER;
     const needsLeader =
@@ -614,14 +430,12 @@ export class KafkaConnection {
   }
 
   async #run(exchange: KafkaExchange): Promise<void> {
-    const { handler, header, memory } = exchange;
+    const { handler, memory } = exchange;
     exchange.state = "queued";
     const observed = this.#observe(handler);
     observed.received(exchange.bytes);
     try {
-      const response = await (header === undefined
-        ? this.#authenticate(exchange)
-        : this.#respond(exchange, header));
+      const response = await this.#responder.respond(exchange);
       const bytes = finish(exchange, response);
       if (handler.needsLogin) this.#isNew = false;
       if (response !== undefined) observed.sent(bytes);
@@ -650,107 +464,6 @@ export class KafkaConnection {
     }
   }
 
-  async #authenticate(exchange: KafkaExchange): Promise<Buffer[] | undefined> {
-    exchange.state = "running";
-    const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
-    if (errorCode !== KAFKA_ERROR.none) return undefined;
-    // A raw SASL response is only a length prefix followed by the token, which is exactly what `writer.bytes` writes.
-    const writer = new WireWriter();
-    writer.bytes(authBytes, false);
-    return writer.finish();
-  }
-
-  async #respond(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
-    const sender = this.#sender;
-    const { handler, memory } = exchange;
-    // Decoding a large request is slow, so it queues behind other long steps (see `long-steps.ts`).
-    const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
-    let hasWaited = false;
-    if (isLarge && areStepsWaiting()) {
-      hasWaited = true;
-      await ownTurn(sender);
-    }
-    let begun = this.#tryToBegin(exchange, header);
-    if (begun instanceof Promise) {
-      hasWaited = true;
-      begun = await begun;
-    }
-    if (!begun.hasCapacity) {
-      hasWaited = true;
-      await memory.waitToWork(begun.workBytes);
-      if (isLarge) await ownTurn(sender);
-      begun = await this.#tryToBegin(exchange, header);
-      assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
-    }
-    // While this request waited, later requests were held back to keep appends and offset commits in order. Now that it
-    // has started, let them proceed.
-    if (hasWaited) this.#proceed();
-    const write = await begun.response;
-    const session = handler.needsLogin ? exchange.session : undefined;
-    if (header.apiKey === PRODUCE.key) session?.countWait(performance.now() - memory.arrivedAtMs);
-    if (write === undefined) return undefined;
-    const writer = newFrame();
-    encodeResponseHeader(writer, header);
-    for (const steps = write(writer); steps.next().done !== true;) await ownTurn(sender);
-    session?.count(0, 0, writer.length);
-    return framed(writer);
-  }
-
-  /**
-   * Decodes the request and starts its handler. The memory that the handler needs is known only after decoding. If that
-   * memory is unavailable, returns the amount to wait for. The request is then decoded again after the wait, because
-   * its decoded form is much larger than its raw bytes.
-   */
-  #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt | Promise<Attempt> {
-    const { handler, frame, headerBytes } = exchange;
-    const checkOpen = (): void => {
-      if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
-    };
-    checkOpen();
-    const request = decodeInTurns(
-      { handler, frame, headerBytes, version: header.apiVersion },
-      this.#sender,
-      checkOpen,
-    );
-    return request instanceof Promise
-      ? request.then((decoded) => this.#begin(exchange, header, decoded))
-      : this.#begin(exchange, header, request);
-  }
-
-  #begin(exchange: KafkaExchange, header: RequestHeader, request: DecodedRequest): Attempt {
-    const { handler, memory } = exchange;
-    const { workBytes } = request;
-    if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };
-    exchange.state = "running";
-    exchange.frame = NO_BYTES;
-    const response = request.respond(this.#callOf(exchange, header));
-    if (handler.isHandedOver) memory.end();
-    return { hasCapacity: true, response };
-  }
-
-  #callOf(
-    {
-      handler,
-      session,
-      memory,
-      bytes,
-    }: Pick<KafkaExchange, "handler" | "session" | "memory" | "bytes">,
-    header: RequestHeader,
-  ): KafkaCall {
-    this.#state.firstCorrelationId ??= header.correlationId;
-    return new KafkaCall(this.#options.services, this.#login, {
-      api: handler.name,
-      version: header.apiVersion,
-      clientId: header.clientId ?? "",
-      clientHost: this.#clientHost,
-      session,
-      connection: this.#state,
-      ending: this.#ending.signal,
-      frameBytes: Frames.LENGTH_BYTES + bytes,
-      memory,
-    });
-  }
-
   /**
    * Frees memory for requests that are waiting for it. Discards prefetched batches, and makes a fetch that is waiting
    * for records respond early. Closes the connection if its client ties up memory by not reading or not sending.
@@ -776,7 +489,7 @@ export class KafkaConnection {
       this.#progress.stalledMs = 0;
       return;
     }
-    if (!this.#outbox.isInTheWay && this.#arriving?.isInTheWay !== true) return;
+    if (!this.#outbox.isInTheWay && this.#inbox.arriving?.isInTheWay !== true) return;
     // Count checks instead of elapsed time, so that a server pause is not blamed on the client.
     this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
@@ -788,7 +501,7 @@ export class KafkaConnection {
 
   /** Releases the connection's memory. A running request keeps its memory until it finishes. */
   #releaseMemory(): void {
-    this.#arriving?.end();
+    this.#inbox.close();
     this.#outbox.close();
     this.#state.appends.close();
     this.#state.ahead.clear();
@@ -809,7 +522,7 @@ export class KafkaConnection {
   /** Closes the connection, which is the only way to reject a request that cannot be understood. */
   #reject(reason: string): void {
     if (this.#socket.destroyed) return;
-    this.#options.onRejected(reason, this.#clientId);
+    this.#options.onRejected(reason, this.#inbox.clientId);
     this.#socket.destroy();
   }
 
@@ -818,7 +531,7 @@ export class KafkaConnection {
     // timeout still applies if the client has stopped reading earlier responses.
     const isBusy =
       this.#exchanges.length > 0 ||
-      this.#arriving?.mayArrive === false ||
+      this.#inbox.arriving?.mayArrive === false ||
       this.#state.pace.isHolding;
     if (isBusy && this.#socket.writableLength === 0) return;
     if (this.#awaitsRest) this.#reject("the rest of a request did not arrive in time");
@@ -829,28 +542,4 @@ export class KafkaConnection {
 /** Whether the response may contain records or other data that only an authenticated client may see. */
 function isRead(handler: Handler | undefined): boolean {
   return handler !== undefined && handler.needsLogin && !handler.isChange;
-}
-
-/** Marks the request as done, and returns the size of its response. */
-function finish(exchange: KafkaExchange, response: Buffer[] | undefined): number {
-  const bytes = response?.reduce((sum, { length }) => sum + length, 0) ?? 0;
-  exchange.frame = NO_BYTES;
-  exchange.response = response;
-  exchange.state = "done";
-  exchange.memory.responded(bytes);
-  return bytes;
-}
-
-/** Returns a writer that starts with a placeholder for the frame's length prefix. `framed` fills in the length. */
-function newFrame(): WireWriter {
-  const writer = new WireWriter();
-  writer.int32(0);
-  return writer;
-}
-
-function framed(writer: WireWriter): Buffer[] {
-  const length = writer.length - Frames.LENGTH_BYTES;
-  const chunks = writer.finish();
-  (chunks[0] as Buffer).writeInt32BE(length);
-  return chunks;
 }

@@ -8,6 +8,8 @@
  * Messages are described as tables, from which their codecs are derived. Each family of requests has a file of tables
  * in `messages`, and a file of handlers in `requests`. The folder `fetch` holds fetch sessions and the read path.
  *
+ * A `connection` orders its requests. Each goes from the `inbox` through the `responder` to the `outbox`.
+ *
  * Invariants:
  *
  * - Record batches go from the socket to the log and back as bytes.
