@@ -228,6 +228,7 @@ const WORK_EXCEPTIONS: Exceptions = {
   "WorkResult.outputs": { absent: "omitted", convertedTo: "WorkOutput" },
   "WorkResult.progress": { absent: "omitted" },
   "WorkOutput.partition": { mayBeLeftOut: true },
+  "WorkOutput.assumes_priorities": { mayBeLeftOut: true },
   "WorkOutput.log": { ...TOPIC, isRequired: true },
 
   "Lease.lease": { isRequired: true },

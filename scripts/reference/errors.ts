@@ -15,7 +15,7 @@ const MEANINGS: Readonly<Record<ErrorCode, string>> = {
   UNSUPPORTED_COMPRESSION:
     "A batch in `default` uses a codec other than gzip, an HTTP body is compressed, or erasing makes a batch too large.",
   UNKNOWN_LOG:
-    "There is no such topic or partition, or `partition_count` is outdated; `details.similar` may have a similar name.",
+    "There is no such topic or partition, or `partition_count` or `assumes_priorities` is outdated; `details.similar` may have a similar name.",
   TOPIC_EXISTS: "A topic of that name exists: use it, or choose another name.",
   UNKNOWN_GROUP:
     "There is no such consumer group; `details.similar` is a similar name, if there is one.",

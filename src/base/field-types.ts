@@ -47,6 +47,8 @@ export interface WorkOutput {
   readonly topic: string;
   /** The partition to append to. By default it is chosen by the record's key, or arbitrarily if there is no key. */
   readonly partition?: number | undefined;
+  /** Whether the client assumed that the topic has priorities when it chose the partition. The leader checks that. */
+  readonly assumesPriorities?: boolean | undefined;
   readonly record: RecordInput;
   /** Delays the output. If `delay.cancel` is set, a pending record is cancelled instead, and `record` is ignored. */
   readonly delay?: Delay | undefined;

@@ -1,5 +1,5 @@
 /** A topic with priorities has one partition for each priority. Partition 0 is normal, so plain appends are too. */
-import { rejected } from "./errors.ts";
+import { hasCode, ProglogError, rejected } from "./errors.ts";
 import type { TopicInfo } from "./gen/messages.ts";
 
 /** How urgent a job is, in a topic that was created with `priorities: true`. */
@@ -68,6 +68,35 @@ export function hasPriorities(topic: TopicShape | undefined): boolean {
  */
 export function placementCountOf(topic: TopicShape): number {
   return hasPriorities(topic) ? 1 : topic.partitionCount;
+}
+
+/** Rejects an append whose partition was chosen with a wrong assumption about whether the topic has priorities. */
+export function prioritiesRejection(
+  name: string,
+  topic: TopicShape | undefined,
+  assumesPriorities: boolean | undefined,
+): ProglogError | undefined {
+  if (assumesPriorities === undefined || topic === undefined) return undefined;
+  const has = hasPriorities(topic);
+  if (has === assumesPriorities) return undefined;
+  return new ProglogError(
+    "UNKNOWN_LOG",
+    `the records were placed for a topic ${has ? "without" : "with"} priorities, but the topic "${name}" now has ${has ? "them" : "none"}: choose their partitions again`,
+    {
+      details: {
+        topic: name,
+        has_priorities: String(has),
+        partitions: String(placementCountOf(topic)),
+      },
+      notAppended: true,
+    },
+  );
+}
+
+/** Whether the topic has priorities according to a `prioritiesRejection`. Undefined for any other error. */
+export function hasPrioritiesIn(error: unknown): boolean | undefined {
+  const has = hasCode(error, "UNKNOWN_LOG") ? error.details["has_priorities"] : undefined;
+  return has === undefined ? undefined : has === "true";
 }
 
 export function lacksPrioritiesWarning(topic: string): string {

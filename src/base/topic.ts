@@ -345,11 +345,14 @@ export function otherPartitionCount(topic: string, placedFor: number, count: num
 }
 
 /**
- * Extracts the actual partition count of `topic` from an error created by `otherPartitionCount`. Returns undefined for
- * any other error.
+ * Extracts the actual partition count of `topic` from an error created by `otherPartitionCount` or
+ * `prioritiesRejection`. Returns undefined for any other error.
  */
 export function partitionCountIn(error: unknown, topic: string): number | undefined {
-  if (!hasCode(error, "UNKNOWN_LOG") || error.details["placed_for"] === undefined) return undefined;
+  if (!hasCode(error, "UNKNOWN_LOG")) return undefined;
+  if ((error.details["placed_for"] ?? error.details["has_priorities"]) === undefined) {
+    return undefined;
+  }
   const count = Number(error.details["partitions"]);
   const isValid = Number.isInteger(count) && count >= 1 && count <= topicPartitionsMax;
   return isValid && error.details["topic"] === topic ? count : undefined;

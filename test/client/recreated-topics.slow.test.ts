@@ -5,15 +5,21 @@ import { z } from "zod";
 import { Deferred } from "../../src/base/index.ts";
 import * as browser from "../../src/clients/browser/index.ts";
 import { type Client, connect } from "../../src/clients/node/index.ts";
+import { PATIENT, startCluster } from "../support/cluster.ts";
 import { startServer } from "../support/server.ts";
 
 const HIGH = { priority: "high" } as const;
-const JOB = { value: "job" };
+const ALL = { partition: "all" } as const;
+/** Of three ordinary partitions, this key has the first. */
+const JOB = { key: "f", value: "job" };
 
 type Append = () => Promise<unknown>;
 
 async function start(t: TestContext) {
   const { rpcAddress } = await startServer(t, { fsync: "relaxed" });
+  const nowMs = performance.now();
+  // Clients then never refresh what they know about a topic, so only a rejection can correct it.
+  t.mock.method(performance, "now", () => nowMs);
   const other = connect(rpcAddress);
   const node = connect(rpcAddress);
   t.after(() => Promise.all([other.close(), node.close()]));
@@ -36,18 +42,19 @@ test("each way to append follows a topic that is recreated with or without prior
   };
   for (const [kind, client] of Object.entries({ node, web })) {
     let count = 0;
+    ways[`${kind}-whole`] = (name) => () => client.topic(name, ALL).produce(JOB, HIGH);
     ways[`${kind}-produce`] = (name) => () => client.topic(name).produce(JOB, HIGH);
     ways[`${kind}-id`] = (name) => () =>
       client.topic(name).produce(JOB, { ...HIGH, jobId: ++count });
     ways[`${kind}-queue`] = async (name) => {
       const queue = await client.queue(name);
-      return () => queue.add("job", HIGH);
+      return () => queue.add("job", { ...HIGH, key: JOB.key });
     };
   }
   for (const [name, open] of Object.entries(ways)) {
     await other.createTopic(name);
     const append = await open(name);
-    await append();
+    for (let count = 0; count < 12; count++) await append();
     await recreate(name, { priorities: true });
     await append();
     assert.deepEqual(await countsIn(name), [0, 1, 0], name);
@@ -58,23 +65,124 @@ test("each way to append follows a topic that is recreated with or without prior
     await recreate(name, { priorities: true });
     await append();
     await recreate(name, { partitions: 3 });
-    // Only the response to the first append shows the change.
     await append();
-    const topic = (name.startsWith("web") ? web : node).topic(name);
-    await topic.produce(JOB, HIGH);
-    assert.deepEqual(await countsIn(name), [1, 1, 0], name);
+    assert.deepEqual(await countsIn(name), [1, 0, 0], name);
   }
 });
 
-test("a producer follows a topic that is recreated with priorities", async (t) => {
+for (const partition of [undefined, "all"] as const) {
+  for (const compression of ["none", "gzip"] as const) {
+    test(`trySend() follows a recreated topic, with the partition ${partition} and compression ${compression}`, async (t) => {
+      const { other, node, recreate } = await start(t);
+      await other.createTopic("jobs");
+      const topic = partition === undefined ? node.topic("jobs") : node.topic("jobs", ALL);
+      await using producer = topic.producer({ compression, batchBytesMax: 200 });
+      await (
+        await producer.send(JOB, HIGH)
+      ).ack;
+      const priorities = [undefined, "high", "low", "normal"] as const;
+      const values = Array.from({ length: 60 }, (_, at) => at);
+      for (const options of [{ priorities: true }, { partitions: 3 }, { priorities: true }, {}]) {
+        await recreate("jobs", options);
+        const sent = values.map((at) =>
+          producer.trySend(
+            { key: JOB.key, value: String(at) },
+            { priority: priorities[(at + 1) % 4] },
+          ),
+        );
+        await producer.flush();
+        const expected = values.map((at) => ("priorities" in options ? [1, 2, 0, 0][at % 4] : 0));
+        const stored: number[][] = [[], [], []];
+        for await (const record of other.topic("jobs", ALL).records()) {
+          stored[record.partition]?.push(Number(record.text()));
+        }
+        assert.deepEqual(
+          stored,
+          [0, 1, 2].map((each) => values.filter((at) => expected[at] === each)),
+        );
+        for (const [at, each] of sent.entries()) {
+          const { partition: to = 0, offset = -1 } = (await each?.ack) ?? {};
+          assert.equal(stored[to]?.[offset], at);
+        }
+      }
+    });
+  }
+}
+
+test("the leader checks the appends that a follower forwards", async (t) => {
+  const cluster = await startCluster(t, 3, {
+    settings: { fsync: "relaxed" },
+    optionsFor: () => ({ timing: PATIENT }),
+  });
+  const leader = await cluster.untilLed();
+  const follower = cluster.agents.find((each) => each !== leader) ?? assert.fail();
+  await using client = connect(leader.rpcAddress);
+  await client.createTopic("plain", { partitions: 3 });
+  await client.createTopic("urgent", { priorities: true });
+  await cluster.untilEven();
+  for (const [topic, has] of Object.entries({ plain: false, urgent: true })) {
+    for (const assumed of [has, !has]) {
+      const requests = {
+        [`records?topic=${topic}&partition=1&assumes_priorities=${assumed}`]: JOB,
+        [`records?topic=${topic}&partition=all&assumes_priorities=${assumed}`]: JOB,
+        [`schedule?topic=${topic}`]: {
+          changes: [{ record: JOB, job_id: String(assumed), assumes_priorities: assumed }],
+        },
+      };
+      for (const [path, body] of Object.entries(requests)) {
+        const response = await fetch(`http://${follower.rpcAddress}/v1/${path}`, {
+          method: "POST",
+          headers: { "content-type": "application/json" },
+          body: JSON.stringify(body),
+        });
+        const text = await response.text();
+        assert.equal(response.status, assumed === has ? 200 : 404, `${path}: ${text}`);
+        assert.equal(text.includes(`"has_priorities":"${has}"`), assumed !== has, text);
+      }
+    }
+  }
+});
+
+test("a producer fails if a recreation makes a record's partition contradict its priority", async (t) => {
   const { other, node, recreate, countsIn } = await start(t);
-  await other.createTopic("jobs");
-  await node.topic("jobs").produce(JOB, HIGH);
+  await other.createTopic("jobs", { partitions: 3 });
+  await using producer = node.topic("jobs", { partition: 2 }).producer();
+  await (
+    await producer.send(JOB, HIGH)
+  ).ack;
   await recreate("jobs", { priorities: true });
-  await using producer = node.topic("jobs").producer();
-  const { ack } = await producer.send(JOB, HIGH);
-  await ack;
-  assert.deepEqual(await countsIn("jobs"), [0, 1, 0]);
+  producer.trySend(JOB, HIGH);
+  await assert.rejects(producer.flush(), { code: "UNKNOWN_LOG", notAppended: true });
+  assert.deepEqual(await countsIn("jobs"), [0, 0, 0]);
+});
+
+test("a worker's outputs follow a recreated topic, and that costs no attempt", async (t) => {
+  const { other, node, web, recreate, countsIn } = await start(t);
+  for (const [kind, client] of Object.entries({ node, web })) {
+    for (const hasId of [false, true]) {
+      const name = `${kind}-${hasId}`;
+      const source = `${name}-source`;
+      await Promise.all([other.createTopic(name), other.createTopic(source)]);
+      let runs = 0;
+      const forward = async (): Promise<void> => {
+        await other.topic(source).produce(JOB);
+        await client
+          .topic(source)
+          .consumer("forwarder", { follow: false })
+          .run((record) => {
+            runs += 1;
+            record.produce(name, JOB, hasId ? { ...HIGH, jobId: runs } : HIGH);
+          });
+      };
+      await forward();
+      await recreate(name, { priorities: true });
+      await forward();
+      assert.deepEqual(await countsIn(name), [0, 1, 0], name);
+      await recreate(name, { partitions: 3 });
+      await forward();
+      assert.deepEqual([await countsIn(name), runs], [[1, 0, 0], 3], name);
+    }
+  }
 });
 
 test("a queue's worker sees the priorities of a recreated topic, and gives them to its outputs", async (t) => {

@@ -58,8 +58,8 @@ export function decodeProduceBatchRequest(bytes: Uint8Array): ProduceBatchReques
   if (batch === undefined) {
     throw invalid("the request has no batch");
   }
-  const { log, partition, create, partitionCount } = target;
-  return { batch, log, partition, create, partitionCount, expectedOffset };
+  const { log, partition, create, partitionCount, assumesPriorities } = target;
+  return { batch, log, partition, create, partitionCount, assumesPriorities, expectedOffset };
 }
 
 export function encodeProduceBatchRequest(request: ProduceBatchRequest): Buffer {

@@ -86,6 +86,7 @@ test("ProduceRequest: each codec reads what the other writes", () => {
     partition,
     create: ifMissing,
     partitionCount: partition,
+    assumesPriorities: fc.option(fc.boolean(), { nil: undefined }),
     expectedOffset: fc.option(number, { nil: undefined }),
     stamp: fc.option(stamp, { nil: undefined }),
   });
@@ -98,6 +99,7 @@ test("ProduceRequest: each codec reads what the other writes", () => {
       assert.equal(generated.partition, value.partition ?? 0);
       assert.equal(generated.create, value.create ?? false);
       assert.equal(generated.partitionCount, value.partitionCount ?? 0);
+      assert.equal(generated.assumesPriorities, value.assumesPriorities);
       assert.equal(generated.expectedOffset, big(value.expectedOffset));
       assert.equal(generated.producer?.id, big(value.stamp?.id));
       assert.equal(generated.producer?.sequence, value.stamp?.sequence);
@@ -279,6 +281,7 @@ test("the messages of batches: encoded and decoded", () => {
     partition,
     create: ifMissing,
     partitionCount: partition,
+    assumesPriorities: fc.option(fc.boolean(), { nil: undefined }),
     expectedOffset: fc.option(number, { nil: undefined }),
   });
   fc.assert(
@@ -286,6 +289,7 @@ test("the messages of batches: encoded and decoded", () => {
       const generated = fromBinary(ProduceBatchRequestSchema, api.encodeProduceBatchRequest(value));
       assert.deepEqual(plain(generated.batch), plain(value.batch));
       assert.equal(generated.partitionCount, value.partitionCount ?? 0);
+      assert.equal(generated.assumesPriorities, value.assumesPriorities);
       assert.equal(generated.expectedOffset, big(value.expectedOffset));
       const decoded = api.decodeProduceBatchRequest(api.encodeProduceBatchRequest(value));
       assert.deepEqual(

@@ -86,8 +86,17 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
     return { record: asInput(record), expectedOffset, stamp, batch, ...target };
   }
   if (!hasRecord) throw invalid(NO_RECORD_MESSAGE);
-  const { log, partition, create, partitionCount } = target;
-  return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
+  const { log, partition, create, partitionCount, assumesPriorities } = target;
+  return {
+    record: asInput(record),
+    log,
+    partition,
+    create,
+    partitionCount,
+    assumesPriorities,
+    expectedOffset,
+    stamp,
+  };
 }
 
 /**

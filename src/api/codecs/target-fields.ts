@@ -23,6 +23,8 @@ export interface RequestedTarget extends RequestedTopic {
   readonly create?: boolean | undefined;
   /** See `AppendTarget`. */
   readonly partitionCount?: number | undefined;
+  /** See `AppendTarget`. */
+  readonly assumesPriorities?: boolean | undefined;
 }
 
 const LOG_FIELD = 10;
@@ -31,6 +33,9 @@ const CREATE_FIELD = 21;
 const EPOCH_FIELD = 22;
 const EPOCH_MIN_FIELD = 23;
 export const PARTITION_COUNT_FIELD = 24;
+const ASSUMES_PRIORITIES_FIELD = 25;
+/** The tag has two bytes. Unlike in the other fields, false is written too. */
+const ASSUMES_PRIORITIES_BYTES = 3;
 /** The field number of `topic_epoch` in responses. */
 export const TOPIC_EPOCH_FIELD = 20;
 
@@ -42,7 +47,13 @@ export function partitionKey({ log, partition = 0 }: RequestedTopic): string {
 export type MutableTarget = { -readonly [K in keyof RequestedTarget]: RequestedTarget[K] };
 
 export function noTarget(): MutableTarget {
-  return { log: "", partition: undefined, create: undefined, partitionCount: undefined };
+  return {
+    log: "",
+    partition: undefined,
+    create: undefined,
+    partitionCount: undefined,
+    assumesPriorities: undefined,
+  };
 }
 
 /** Reads the current field if it is a target field, and returns whether it was. */
@@ -59,6 +70,8 @@ export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
     into.topicEpochMin = reader.safeUint64("topic_epoch_min");
   } else if (reader.field === PARTITION_COUNT_FIELD) {
     into.partitionCount = reader.uint32() || undefined;
+  } else if (reader.field === ASSUMES_PRIORITIES_FIELD) {
+    into.assumesPriorities = reader.bool();
   } else {
     return false;
   }
@@ -74,7 +87,8 @@ export function targetSize(target: RequestedTarget): number {
     varintFieldSize(CREATE_FIELD, Number(create)) +
     varintFieldSize(EPOCH_FIELD, topicEpoch) +
     varintFieldSize(EPOCH_MIN_FIELD, topicEpochMin) +
-    varintFieldSize(PARTITION_COUNT_FIELD, target.partitionCount ?? 0)
+    varintFieldSize(PARTITION_COUNT_FIELD, target.partitionCount ?? 0) +
+    (target.assumesPriorities === undefined ? 0 : ASSUMES_PRIORITIES_BYTES)
   );
 }
 
@@ -86,4 +100,7 @@ export function writeTarget(writer: ProtoWriter, target: RequestedTarget): void 
   writer.varintField(EPOCH_FIELD, topicEpoch);
   writer.varintField(EPOCH_MIN_FIELD, topicEpochMin);
   writer.varintField(PARTITION_COUNT_FIELD, target.partitionCount ?? 0);
+  if (target.assumesPriorities !== undefined) {
+    writer.presentField(ASSUMES_PRIORITIES_FIELD, Number(target.assumesPriorities));
+  }
 }

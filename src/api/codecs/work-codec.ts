@@ -92,10 +92,10 @@ const OUTCOME: ConversionOf<"WorkResult.outcome"> = {
 };
 
 const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
-  fromWire({ topic, partition, record, delayed }) {
+  fromWire({ topic, partition, assumesPriorities, record, delayed }) {
     if (delayed === undefined) {
       if (record === undefined) throw invalid("an output has no record");
-      return { topic, partition, record };
+      return { topic, partition, assumesPriorities, record };
     }
     if (record === undefined && partition === undefined) {
       return delayedOutput(topic, withoutJobGuard(delayed));
@@ -111,9 +111,9 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
 /** Throws `INVALID_ARGUMENT` for a change that is not a valid output. */
 export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput {
   checkChange(change);
-  const { record = { value: null }, partition, cron, dedupeId } = change;
+  const { record = { value: null }, partition, assumesPriorities, cron, dedupeId } = change;
   if ((cron ?? dedupeId) !== undefined) throw invalid("an output cannot have cron or dedupe_id");
-  return { topic, partition, record, delay: change };
+  return { topic, partition, assumesPriorities, record, delay: change };
 }
 
 const REJECTION: ConversionOf<"WorkResponse.refused"> = {

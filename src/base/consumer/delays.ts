@@ -63,11 +63,15 @@ export function checkPendingCall(
 
 /** Converts a handler's delayed output to a `ScheduleChange`. */
 export function changeOfOutput(
-  { record, partition }: Pick<ScheduleChange, "record" | "partition">,
+  {
+    record,
+    partition,
+    assumesPriorities,
+  }: Pick<ScheduleChange, "record" | "partition" | "assumesPriorities">,
   { id, delayMs, atMs, cancel, jobId }: Delay,
 ): ScheduleChange {
   const content = cancel === true ? undefined : record;
-  return { record: content, partition, id, delayMs, atMs, cancel, jobId };
+  return { record: content, partition, assumesPriorities, id, delayMs, atMs, cancel, jobId };
 }
 
 export function checkChange(change: ScheduleChange): void {

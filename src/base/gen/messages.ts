@@ -1520,6 +1520,8 @@ export interface ScheduleChange {
   readonly callToken?: string | undefined;
   /** Default: the partition of the key when the record is due, or any partition if the record has no key. */
   readonly partition?: number | undefined;
+  /** Whether the client assumed that the topic has priorities when it chose `partition`. If that is wrong, the whole request fails with UNKNOWN_LOG and the detail `has_priorities`. */
+  readonly assumesPriorities?: boolean | undefined;
 }
 
 export interface WorkResult {

@@ -55,6 +55,8 @@ export interface AppendTarget extends TopicPartition {
    * has a different number of partitions.
    */
   readonly partitionCount?: number | undefined;
+  /** Whether the client assumed that the topic has priorities when it chose the partition. The leader checks that. */
+  readonly assumesPriorities?: boolean | undefined;
 }
 
 /** One batch of an atomic append to several topics. */

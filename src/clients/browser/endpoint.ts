@@ -96,8 +96,6 @@ export class Endpoint {
    * client sees its own writes even if a request reaches a lagging server.
    */
   readonly #knownEnds = new Map<string, Map<number, OwnEnd>>();
-  /** Lets the cache of priorities notice a recreated topic. */
-  onAcknowledged: ((topic: string, topicEpoch: number | undefined) => void) | undefined;
 
   constructor(url: string, options: AnyBrowserOptions) {
     this.#base = checkedUrl(url);
@@ -136,7 +134,6 @@ export class Endpoint {
   }
 
   acknowledged(of: TopicPartition, end: OwnEnd): void {
-    this.onAcknowledged?.(of.topic, end.topicEpoch);
     const ends = this.#ownEnds.get(of.topic) ?? new Map<number, OwnEnd>();
     this.#ownEnds.set(of.topic, ends.set(of.partition, laterEnd(this.ownEnd(of) ?? end, end)));
   }

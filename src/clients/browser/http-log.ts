@@ -16,6 +16,7 @@ import {
 } from "#base";
 import {
   Admin,
+  assumptionIn,
   checkStart,
   checkTablePartition,
   checkWholeTopic,
@@ -82,7 +83,7 @@ import {
 } from "./record-json.ts";
 import { search, type SearchPages } from "./search.ts";
 import { HttpWholeTopic } from "./whole-topic.ts";
-import { prioritiesOf } from "./priorities.ts";
+import { assumptionParameter, prioritiesOf } from "./priorities.ts";
 
 const PRODUCE_OPTIONS = {
   priority: true,
@@ -338,10 +339,12 @@ export class HttpLog extends TopicJobs {
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
     const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
-    const appended = this.#append(body, signal).then(({ offsets, ...rest }) => ({
-      offset: offsets[0] as number,
-      ...rest,
-    }));
+    const appended = this.#append(body, signal, assumptionIn(options)).then(
+      ({ offsets, ...rest }) => ({
+        offset: offsets[0] as number,
+        ...rest,
+      }),
+    );
     return withScheduleFields(options, appended);
   }
 
@@ -364,8 +367,8 @@ export class HttpLog extends TopicJobs {
     });
     checkArray("the records", records, "topic(name).produceAll([{ value }])");
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
-    const append = (partition?: number) =>
-      this.#at(partition).#append(JSON.stringify({ records: json }), options.signal);
+    const append = (partition?: number, assumption?: boolean) =>
+      this.#at(partition).#append(JSON.stringify({ records: json }), options.signal, assumption);
     if (options.priority === undefined) return (await append()).offsets;
     const target = { topic: this.#partition.topic, partition: this.#selected };
     return (await prioritiesOf(this.#endpoint).withPartition(target, options, append)).offsets;
@@ -590,8 +593,12 @@ export class HttpLog extends TopicJobs {
   async #append(
     body: string,
     signal: AbortSignal | undefined,
+    assumption: boolean | undefined,
   ): Promise<{ readonly offsets: readonly number[]; readonly receipt?: string }> {
-    const path = withQuery("/v1/records", this.#topic + (this.#create ? "&create=true" : ""));
+    const path = withQuery(
+      "/v1/records",
+      this.#topic + (this.#create ? "&create=true" : "") + assumptionParameter(assumption),
+    );
     const json = await this.#endpoint.post(path, body, signal);
     const { offsets, topic_epoch: topicEpoch = 0 } = json;
     if (!Array.isArray(offsets)) throw unreadable();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { linkTestServer, type LinkedServer } from "#base";
+import { invalid, linkTestServer, type LinkedServer } from "#base";
 import { adminPorts } from "./administration.ts";
 import { Endpoint } from "./endpoint.ts";
 import { prioritiesOf } from "./priorities.ts";
@@ -37,3 +37,17 @@ test("a test server's reset clears the priorities, even if another cache has not
   server.resets += 1;
   assert.deepEqual([endpoint.hasAppendedTo("jobs"), isKnown()], [false, false]);
 });
+
+for (const kind of ["query parameter", "field"]) {
+  test(`an append is repeated without its assumption if a server rejects that ${kind}`, async (t) => {
+    const topics = prioritiesOf((await informedClient(t)).endpoint);
+    const assumptions: unknown[] = [];
+    for (let count = 0; count < 2; count++) {
+      await topics.withPartition({ topic: "jobs" }, { priority: "high" }, (_, assumption) => {
+        assumptions.push(assumption);
+        if (assumption !== undefined) throw invalid(`unknown ${kind} "assumes_priorities"`);
+      });
+    }
+    assert.deepEqual(assumptions, [false, undefined, undefined]);
+  });
+}

@@ -1,7 +1,10 @@
-import { hasPriorities } from "#base";
+import { hasCode, hasPriorities } from "#base";
 import { fromJson } from "#api/methods";
 import { PriorityTopics } from "#clients/core";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
+
+/** Servers up to 0.8.0 reject a name that they do not know, and identify it only in the message. */
+const UNKNOWN_ASSUMPTION = /unknown (field|query parameter) "assumes_priorities"/;
 
 const topicsOfClients = new WeakMap<Endpoint, PriorityTopics>();
 
@@ -13,13 +16,18 @@ export function prioritiesOf(endpoint: Endpoint): PriorityTopics {
   const topics = new PriorityTopics({
     warnings: endpoint.warnings,
     takeReset: () => resets.takeReset(),
+    rejectsAssumption: (error) =>
+      hasCode(error, "INVALID_ARGUMENT") && UNKNOWN_ASSUMPTION.test(error.message),
     async hasPriorities(topic) {
       const json = await endpoint.get(`/v1/topics/describe?topic=${topic}`, undefined, bodyOf);
       const { settings, partitions } = fromJson("Topic", json);
       return hasPriorities({ settings, partitionCount: partitions.length });
     },
   });
-  endpoint.onAcknowledged = (topic, topicEpoch) => void topics.sawEpoch(topic, topicEpoch);
   topicsOfClients.set(endpoint, topics);
   return topics;
+}
+
+export function assumptionParameter(assumption: boolean | undefined): string {
+  return assumption === undefined ? "" : `&assumes_priorities=${assumption}`;
 }

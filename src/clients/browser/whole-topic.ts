@@ -14,6 +14,7 @@ import {
   systemClock,
 } from "#base";
 import {
+  assumptionIn,
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
@@ -56,7 +57,7 @@ import {
   unreadable,
 } from "./record-json.ts";
 import { search, type SearchPages } from "./search.ts";
-import { prioritiesOf } from "./priorities.ts";
+import { assumptionParameter, prioritiesOf } from "./priorities.ts";
 
 type PartitionAt = (partition: number) => {
   produce(record: HttpRecordInput, options: object): Promise<object>;
@@ -178,14 +179,12 @@ export class HttpWholeTopic extends TopicJobs {
     const body = JSON.stringify({
       records: records.map((one) => recordToJson(one, endpoint.warnings)),
     });
-    const post = (partition?: number) =>
-      endpoint.post(
-        partition === undefined ? path : `${path}&priority=${options.priority}`,
-        body,
-        options.signal,
-      );
+    const post = (partition: number | undefined, assumption: boolean | undefined) => {
+      const priority = partition === undefined ? "" : `&priority=${options.priority}`;
+      return endpoint.post(path + priority + assumptionParameter(assumption), body, options.signal);
+    };
     const json = await (options.priority === undefined
-      ? post()
+      ? post(undefined, assumptionIn(options))
       : prioritiesOf(endpoint).withPartition({ topic: this.#name }, options, post));
     const { offsets, partitions, topic_epoch: topicEpoch = 0 } = json;
     if (!Array.isArray(offsets) || !Array.isArray(partitions)) throw unreadable();

@@ -368,7 +368,11 @@ function mayBeCausedByOneChange({ code, details, notAppended }: ProglogError): b
   const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");
   return (
     notAppended &&
-    (isInvalid || "partition" in details || limit === "dedupe_ids" || limit === "job_ids")
+    (isInvalid ||
+      "partition" in details ||
+      "has_priorities" in details ||
+      limit === "dedupe_ids" ||
+      limit === "job_ids")
   );
 }
 

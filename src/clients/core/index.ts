@@ -20,7 +20,7 @@ export { isDelayedJob, type JobDetails } from "./jobs/job-reports.ts";
 export { type JobPorts, TopicJobs } from "./jobs/topic-jobs.ts";
 export type * from "./pending.ts";
 export { PriorityTopics } from "./priorities.ts";
-export { RecheckBudget } from "./recheck-budget.ts";
+export { assumptionIn } from "./priority-assumption.ts";
 export { newId, referenceOfId } from "./queue/job-ids.ts";
 export { openQueue } from "./queue/open.ts";
 export type { QueuePorts } from "./queue/ports.ts";

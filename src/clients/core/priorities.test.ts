@@ -2,10 +2,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Deferred, PRIORITY_PARTITIONS, ProglogError, unknownPartition } from "#base";
+import {
+  Deferred,
+  PRIORITIES_ENABLED,
+  prioritiesRejection,
+  PRIORITY_PARTITIONS,
+  ProglogError,
+  unknownPartition,
+} from "#base";
 import type { Warnings } from "#base";
 import { PriorityTopics } from "./priorities.ts";
-import { RECHECKS_PER_WINDOW } from "./recheck-budget.ts";
 
 /** A client whose lookups of the topic `jobs` end when the test ends them. */
 function clientOf(t: TestContext) {
@@ -98,33 +104,23 @@ test("an append that misses its partition looks the topic up again", async (t) =
   assert.deepEqual(partitions, [PRIORITY_PARTITIONS.high, undefined]);
 });
 
-test("only a priority that would be ignored is looked up again, and at a limited rate", async (t) => {
-  const { world, topics, lookups, known, respond } = clientOf(t);
-  const countLookups = async (priority: "high" | "normal", has: boolean): Promise<number> => {
-    const { length } = lookups;
-    for (let at = 0; at < 3 * RECHECKS_PER_WINDOW; at++) {
-      const placed = topics.withPartition({ topic: "jobs" }, { priority }, () => undefined);
-      await respond(has);
-      await placed;
-    }
-    return lookups.length - length;
-  };
-  known();
-  await respond(false);
-  assert.equal(await countLookups("normal", false), 0);
-  assert.equal(await countLookups("high", false), RECHECKS_PER_WINDOW);
-  world.nowMs = 1_000;
-  assert.equal(await countLookups("high", true), 1);
-});
-
-test("a response from a recreated topic outdates the answer", async (t) => {
+test("a wrong assumption is corrected without a lookup, and an append is not repeated forever", async (t) => {
   const { topics, lookups, known, respond } = clientOf(t);
   known();
-  await respond(true);
-  for (const topicEpoch of [7, 7, undefined]) topics.sawEpoch("jobs", topicEpoch);
-  assert.deepEqual([known(), lookups.length], [true, 1]);
-  topics.sawEpoch("jobs", 8);
-  assert.deepEqual([known(), lookups.length], [undefined, 2]);
+  await respond(false);
+  const attempts: unknown[] = [];
+  const appended = topics.withPartition({ topic: "jobs" }, { priority: "high" }, (to, assumed) => {
+    attempts.push([to, assumed]);
+    const settings = { [PRIORITIES_ENABLED]: String(!assumed) };
+    throw prioritiesRejection("jobs", { settings, partitionCount: 3 }, assumed) as ProglogError;
+  });
+  await assert.rejects(appended, { code: "UNKNOWN_LOG", notAppended: true });
+  assert.deepEqual(attempts, [
+    [undefined, false],
+    [PRIORITY_PARTITIONS.high, true],
+    [undefined, false],
+  ]);
+  assert.equal(lookups.length, 1);
 });
 
 test("the number of known topics is limited", async (t) => {

@@ -1,10 +1,15 @@
-/** The `priority` option. It travels as a partition number, so a client must know which topics have priorities. */
+/**
+ * The `priority` option. It travels as a partition number, so a client must know which topics have priorities. Each
+ * append states what the client assumed. If the topic has been recreated meanwhile, the leader rejects the append, and
+ * the client places it again.
+ */
 import {
   type ALL_PARTITIONS,
   checkSignal,
   DEFAULT_TOPIC,
   encodeTexts,
   hasCode,
+  hasPrioritiesIn,
   isPriority,
   lacksPrioritiesWarning,
   PRIORITY_PARTITIONS,
@@ -24,23 +29,27 @@ import type {
   WorkRequest,
   WorkResponse,
 } from "#base";
-import { RecheckBudget } from "./recheck-budget.ts";
+import { withAssumption } from "./priority-assumption.ts";
 import type { PriorityOptions } from "./worker/consumer-types.ts";
 import { type PrioritizedOutput, unshared } from "./worker/delivery.ts";
 
 /**
- * Another client can recreate a topic with or without priorities. An answer is outdated as soon as a response shows
- * that. In addition, it is refreshed in the background once it has the first age, and is not used beyond the second.
+ * Servers up to 0.8.0 do not check what an append assumes. So an answer is refreshed in the background once it has the
+ * first age, and is not used beyond the second.
  */
 const REFRESH_MS = 1_000;
 const KNOWN_MS = 10_000;
 const KNOWN_TOPICS_MAX = 10_000;
+/** An append to an older server can be rejected once for stating its assumption, and once for a missing partition. */
+const REPEATS_PER_TOPIC_MAX = 2;
 
 interface PriorityPorts {
   readonly warnings: Warnings;
   hasPriorities(topic: string): Promise<boolean>;
   /** Whether a test server has been reset since the previous call. */
   takeReset(): boolean;
+  /** Whether an older server has rejected a request because it states an assumption. */
+  rejectsAssumption?(error: unknown): boolean;
 }
 
 interface Target {
@@ -52,9 +61,8 @@ interface Known {
   readonly has: boolean;
   /** When `has` was looked up, or -Infinity if it is outdated. */
   atMs: number;
-  /** From the latest response about the topic that had one. */
+  /** From the latest leases of the topic. */
   topicEpoch?: number;
-  readonly rechecks: RecheckBudget;
 }
 
 interface Call extends PriorityOptions {
@@ -69,6 +77,8 @@ export class PriorityTopics {
   readonly #ports: PriorityPorts;
   readonly #known = new Map<string, Known>();
   readonly #asking = new Map<string, Waiter[]>();
+  /** Until then, requests state no assumption, because a server has rejected one. */
+  #silentUntilMs = -Infinity;
 
   constructor(ports: PriorityPorts) {
     this.#ports = ports;
@@ -90,58 +100,60 @@ export class PriorityTopics {
     this.#asking.delete(topic);
   }
 
-  /** Takes the topic epoch of a response. Returns true, and starts a lookup, if the topic may have been recreated. */
-  sawEpoch(topic: string, topicEpoch = 0): boolean {
+  /** Takes the topic epoch of a worker's response. Returns true, and starts a lookup, if the topic may have been recreated. */
+  #sawEpoch(topic: string, topicEpoch = 0): boolean {
     const known = this.#known.get(topic);
     if (known === undefined || topicEpoch === 0 || known.topicEpoch === topicEpoch) return false;
-    const isSame = known.topicEpoch === undefined && performance.now() - known.atMs < REFRESH_MS;
     known.topicEpoch = topicEpoch;
-    if (isSame) return false;
     this.#outdate(topic);
     this.#ask(topic);
     return true;
   }
 
-  /** Returns true, and outdates the answer, if the error says that a topic or the partition of a priority is missing. */
+  /** Learns from the error of an append. Returns whether the append can succeed if it is placed again. */
   sawError(error: unknown): boolean {
     if (!hasCode(error, "UNKNOWN_LOG")) return false;
     const { topic = "" } = error.details;
+    const has = hasPrioritiesIn(error);
+    if (has !== undefined) {
+      this.#store(topic, has);
+      return true;
+    }
+    // The topic is missing, or a server up to 0.8.0 lacks the partition of a priority.
     const known = this.#known.get(topic);
     this.#outdate(topic);
     return known?.has === true;
   }
 
-  /** Makes the next call look the topic up again if it would ignore this priority. */
-  recheck(topic: string, priority: unknown): void {
-    const known = this.#known.get(topic);
-    // A record without a partition has the normal priority in any case.
-    if (known?.has !== false || !isPriority(priority) || priority === "normal") return;
-    if (known.atMs > -Infinity && known.rechecks.take()) this.#outdate(topic);
-  }
-
-  /** Runs `append` again if it has appended nothing because a topic has lost its priorities. */
-  async repeatIfOutdated<T>(append: () => Promise<T>): Promise<T> {
-    try {
-      return await append();
-    } catch (error) {
-      if (!this.sawError(error) || !(error as ProglogError).notAppended) throw error;
-      return append();
+  /** Runs `append` again if it has appended nothing because of an outdated answer. A rejection names one topic. */
+  async repeatIfOutdated<T>(append: () => Promise<T>, topicsCount: number = 1): Promise<T> {
+    for (let repeats = 0; ; repeats++) {
+      try {
+        return await append();
+      } catch (error) {
+        const isOlder = this.#ports.rejectsAssumption?.(error) === true;
+        if (isOlder) this.#silentUntilMs = performance.now() + KNOWN_MS;
+        const mayRepeat = isOlder || (this.sawError(error) && (error as ProglogError).notAppended);
+        if (!mayRepeat || repeats === REPEATS_PER_TOPIC_MAX * topicsCount) throw error;
+      }
     }
   }
 
   /**
    * Calls `use` with whether the priority applies in the topic. That happens synchronously if the answer is `known`, and
-   * otherwise in the order of the calls. It happens again if the answer turns out to be outdated.
+   * otherwise in the order of the calls. `use` must send `assumption` as `assumesPriorities`, and is called again if the
+   * answer turns out to be outdated.
    */
   withAnswer<T>(
     topic: string,
     { priority, signal, ignoresAge }: Call,
-    use: (applies: boolean) => T | Promise<T>,
+    use: (applies: boolean, assumption: boolean | undefined) => T | Promise<T>,
   ): Promise<T> {
     const place = async (answer: boolean | ProglogError): Promise<T> => {
       checkSignal(signal);
       if (answer instanceof ProglogError) throw answer;
-      return use(answer);
+      const isStated = isPriority(priority) && performance.now() >= this.#silentUntilMs;
+      return use(answer, isStated ? answer : undefined);
     };
     const attempt = (): Promise<T> => {
       const has = this.known(topic, priority, ignoresAge === true ? Infinity : KNOWN_MS);
@@ -151,7 +163,6 @@ export class PriorityTopics {
       );
       return unlessAborted(placed, signal);
     };
-    this.recheck(topic, priority);
     return isPriority(priority) ? this.repeatIfOutdated(attempt) : attempt();
   }
 
@@ -159,10 +170,10 @@ export class PriorityTopics {
   withPartition<T>(
     target: Target,
     { priority, signal }: Omit<Call, "ignoresAge">,
-    use: (partition: number | undefined) => T | Promise<T>,
+    use: (partition: number | undefined, assumption: boolean | undefined) => T | Promise<T>,
   ): Promise<T> {
-    return this.withAnswer(target.topic, { priority, signal }, (applies) =>
-      use(this.partitionOf(target, priority, applies)),
+    return this.withAnswer(target.topic, { priority, signal }, (applies, assumption) =>
+      use(this.partitionOf(target, priority, applies), assumption),
     );
   }
 
@@ -221,8 +232,11 @@ export class PriorityTopics {
     const { priority, ...rest } = options;
     // The caller may reuse its buffers while this call waits for a lookup.
     const record = isPriority(priority) || this.hasWaiters(target.topic) ? copyOf(input) : input;
-    const append = async (partition: number | undefined): Promise<Result> => {
-      const result = await topicAt(partition).produce(record, rest);
+    const append = async (
+      partition: number | undefined,
+      assumption: boolean | undefined,
+    ): Promise<Result> => {
+      const result = await topicAt(partition).produce(record, withAssumption(rest, assumption));
       // A duplicate already has the partition of its job, whose priority can differ.
       return partition !== undefined && "offset" in result ? { partition, ...result } : result;
     };
@@ -236,10 +250,15 @@ export class PriorityTopics {
     send: (request: WorkRequest) => Promise<WorkResponse>,
   ): Promise<WorkResponse> {
     const isPlaced = !request.results.some(({ outputs }) => outputs?.some(isPrioritized));
-    const response = await send(isPlaced ? request : await this.#placed(request, signal));
+    const response = await (isPlaced
+      ? send(request)
+      : this.repeatIfOutdated(
+          async () => send(await this.#placed(request, signal)),
+          topicsOf(request).size,
+        ));
     for (const { error } of response.refused) this.sawError(error);
     // A queue derives the priority of a leased job from its partition.
-    if (response.leases.length > 0 && this.sawEpoch(request.topic, response.topicEpoch)) {
+    if (response.leases.length > 0 && this.#sawEpoch(request.topic, response.topicEpoch)) {
       const asked = new Promise((resolve) => this.#ask(request.topic).push(resolve));
       await unlessAborted(asked, signal).catch(() => undefined);
     }
@@ -252,7 +271,8 @@ export class PriorityTopics {
       return this.withPartition(
         output,
         { priority: output.priority, signal },
-        (partition = output.partition) => withFields(output, { partition }),
+        (partition = output.partition, assumesPriorities) =>
+          withFields(output, { partition, assumesPriorities }),
       );
     };
     const placed = request.results.map(async (result) =>
@@ -275,7 +295,7 @@ export class PriorityTopics {
   }
 
   #store(topic: string, has: boolean): void {
-    const known = this.#known.get(topic) ?? { rechecks: new RecheckBudget() };
+    const known = this.#known.get(topic);
     if (this.#known.size >= KNOWN_TOPICS_MAX) this.#known.clear();
     this.#known.set(topic, { ...known, has, atMs: performance.now() });
   }
@@ -308,6 +328,10 @@ export class PriorityTopics {
     );
     return waiters;
   }
+}
+
+function topicsOf({ results }: WorkRequest): Set<string> {
+  return new Set(results.flatMap(({ outputs = [] }) => outputs.map(({ topic }) => topic)));
 }
 
 function isPrioritized(

@@ -11,6 +11,7 @@ import type {
 import { jobIdOf } from "./jobs/references.ts";
 import type { DelayOptions, JobIdOptions, PriorityOptions } from "./worker/consumer-types.ts";
 import { checkNames } from "./worker/options.ts";
+import { assumptionIn } from "./priority-assumption.ts";
 
 /** The fields of {@link ScheduleOptions}. */
 interface AnyScheduleOptions extends DelayOptions, JobIdOptions, PriorityOptions {
@@ -205,6 +206,7 @@ export function changeOf(
   return {
     record,
     partition,
+    assumesPriorities: assumptionIn(options),
     id,
     delayMs,
     atMs,

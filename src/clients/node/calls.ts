@@ -161,7 +161,6 @@ export class Calls {
     const { baseOffset, recordCount, topicEpoch } = response;
     this.#followReset();
     this.counts.sawEpoch(target.log, topicEpoch);
-    this.priorities.sawEpoch(target.log, topicEpoch);
     const key = this.#use(target);
     const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;
     this.#ownEnds.set(key, laterEnd(known, { next: baseOffset + recordCount, topicEpoch }));

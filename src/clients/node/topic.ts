@@ -11,6 +11,7 @@ import {
   withFields,
 } from "#base";
 import {
+  assumptionIn,
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
@@ -184,7 +185,11 @@ export class Topic extends TopicJobs {
         this.#calls.traceHeaders(),
       );
       checkSignal(signal);
-      const target = this.#target;
+      const assumesPriorities = assumptionIn(options) ?? this.#target.assumesPriorities;
+      const target =
+        assumesPriorities === undefined
+          ? this.#target
+          : withFields(this.#target, { assumesPriorities });
       this.#calls.unnamed.used(target);
       const { log, partition, create, partitionCount } = target;
       const stamp = undefined;
@@ -193,6 +198,7 @@ export class Topic extends TopicJobs {
         partition,
         create,
         partitionCount,
+        assumesPriorities,
         record,
         expectedOffset,
         stamp,

@@ -35,7 +35,7 @@ import type {
 import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
 import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
-import { JSON_TYPE, readQuery } from "./exchange.ts";
+import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
 import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
 import { largeRecordBytesMax } from "../../base/limits.ts";
@@ -92,8 +92,15 @@ export async function produceRecords(
 ): Promise<void> {
   const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
   const parameters = isNdjson ? NDJSON_PARAMETERS : [];
-  const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS, "priority"]);
-  const to = targetIn(context, query);
+  const query = readQuery(exchange.search, [
+    ...parameters,
+    ...TARGET_PARAMETERS,
+    "priority",
+    "assumes_priorities",
+  ]);
+  const named = targetIn(context, query);
+  const assumesPriorities = readFlag(query, "assumes_priorities");
+  const to = assumesPriorities === undefined ? named : withFields(named, { assumesPriorities });
   const { topics } = context;
   // The body exceeds the default size limit, but a lagging follower may not know that the topic's limit was raised.
   // Wait for a read barrier before applying the limit. Ignore a failed barrier: without a leader, the append fails
@@ -297,7 +304,13 @@ async function placeAndAppend(
   signal.throwIfAborted();
   exchange.throwIfRevoked();
   const batches = [...builders].map(([partition, builder]) => ({
-    to: { topic: to.topic, partition, create: to.create, partitionCount },
+    to: {
+      topic: to.topic,
+      partition,
+      create: to.create,
+      partitionCount,
+      assumesPriorities: to.assumesPriorities,
+    },
     batch: builder.finish(),
   }));
   exchange.proposed = true;

@@ -97,8 +97,8 @@ function readStart(from: unknown): ConsumerStart {
 function readOutput(json: unknown, path: string, reader: BodyReader): WorkOutput {
   const change = readChange(OUTPUT_FIELDS, json, path, reader);
   const { topic } = change as WorkOutput;
-  const { record, partition, id, delayMs, atMs, cancel, jobId } = change;
+  const { record, partition, assumesPriorities, id, delayMs, atMs, cancel, jobId } = change;
   const isPlain =
     record !== undefined && cancel !== true && (id ?? delayMs ?? atMs ?? jobId) === undefined;
-  return isPlain ? { topic, partition, record } : delayedOutput(topic, change);
+  return isPlain ? { topic, partition, assumesPriorities, record } : delayedOutput(topic, change);
 }

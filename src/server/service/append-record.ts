@@ -177,6 +177,7 @@ export async function appendRecords(
       run !== undefined &&
       (run.to.create !== to.create ||
         run.to.partitionCount !== to.partitionCount ||
+        run.to.assumesPriorities !== to.assumesPriorities ||
         run.bytes + bytes > limits.recordRunBytesMax);
     if (isOver) proposeRuns();
     if (run === undefined) {

@@ -27,9 +27,12 @@ export function partitionIn({
   partition = 0,
   create,
   partitionCount,
+  assumesPriorities,
 }: RequestedTarget): AppendTarget {
   const topic = log || DEFAULT_TOPIC;
-  if (topic !== DEFAULT_TOPIC) return { topic, partition, create, partitionCount };
+  if (topic !== DEFAULT_TOPIC) {
+    return { topic, partition, create, partitionCount, assumesPriorities };
+  }
   if (partition !== 0) throw unknownPartition({ topic, partition }, 1);
   return DEFAULT_TARGET;
 }

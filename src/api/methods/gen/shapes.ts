@@ -951,12 +951,14 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [11, "job_id", "string", { absent: "omitted" }],
     [12, "call_token", "string", { absent: "omitted" }],
     [20, "partition", "uint64", { isOptional: true, absent: "omitted", max: 4294967295 }],
+    [25, "assumes_priorities", "bool", { isOptional: true, absent: "omitted" }],
   ],
   "WorkOutput": [
     [1, "record", "newRecord", { absent: "omitted" }],
     [2, "delayed", "message", { message: "ScheduleChange", absent: "omitted" }],
     [10, "log", "string", { name: "topic", json: "topic", fallback: "default", isRequired: true }],
     [20, "partition", "uint32", { isOptional: true, absent: "omitted" }],
+    [25, "assumes_priorities", "bool", { isOptional: true, absent: "omitted" }],
   ],
   "WorkResult": [
     [1, "lease", "string", { isRequired: true }],

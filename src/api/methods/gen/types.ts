@@ -57,6 +57,7 @@ export interface Messages {
     readonly delayed?: ScheduleChange;
     readonly topic: string;
     readonly partition?: number | undefined;
+    readonly assumesPriorities?: boolean | undefined;
   };
   WorkResult: WorkResult;
   Offsets: {

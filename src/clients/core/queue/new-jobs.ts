@@ -67,18 +67,30 @@ export function submitJobs(
 ): Promise<readonly ScheduleResult[]> {
   const { changes, priorities } = queue.ports;
   const priority = jobs.find((job) => isUnusual(job.priority))?.priority;
-  const submit = (applies: boolean): Promise<readonly ScheduleResult[]> => {
+  const submit = (
+    applies: boolean,
+    assumesPriorities?: boolean,
+  ): Promise<readonly ScheduleResult[]> => {
     const placed = jobs.map(({ change, priority: own }) =>
-      applies && own ? withFields(change, { partition: PRIORITY_PARTITIONS[own] }) : change,
+      own === undefined
+        ? change
+        : withFields(change, {
+            partition: applies ? PRIORITY_PARTITIONS[own] : undefined,
+            assumesPriorities,
+          }),
     );
     return changes.submit(queue, placed, signal);
   };
   if (priority === undefined) return priorities.inOrder(queue.topic, signal, () => submit(false));
-  return priorities.withAnswer(queue.topic, { priority, signal, ignoresAge: true }, async (has) => {
-    const results = await submit(has);
-    if (!has) reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
-    return results;
-  });
+  return priorities.withAnswer(
+    queue.topic,
+    { priority, signal, ignoresAge: true },
+    async (has, assumption) => {
+      const results = await submit(has, assumption);
+      if (!has) reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
+      return results;
+    },
+  );
 }
 
 /** The options for a handler's output. The worker finds the partition for its priority. */

@@ -110,5 +110,10 @@ function takeCalls(queue: Deque<PlainCall>): PlainCall[] {
  * the `default` topic can be named either "" or "default".
  */
 function hasSameTerms(a: RequestedTarget, b: RequestedTarget): boolean {
-  return a.log === b.log && a.create === b.create && a.partitionCount === b.partitionCount;
+  return (
+    a.log === b.log &&
+    a.create === b.create &&
+    a.partitionCount === b.partitionCount &&
+    a.assumesPriorities === b.assumesPriorities
+  );
 }

@@ -5,8 +5,10 @@ import {
   decodeBatch,
   DEFAULT_TOPIC,
   Deque,
+  hasPrioritiesIn,
   partitionCountIn,
   partitionOfKey,
+  PRIORITIES,
   type ProducerIdentity,
   type ProducerStamp,
   ProglogError,
@@ -19,15 +21,14 @@ import * as limits from "../limits.ts";
 import type { Compressor } from "./compressor.ts";
 import { Builders } from "./batch-builders.ts";
 import { Destination, PendingBatch, Sent, withOutcome } from "./pending-batch.ts";
+import {
+  isContradictory,
+  type PriorityChoice,
+  type SendTarget,
+  targetOfChoice,
+} from "./send-target.ts";
 
 const SEQUENCES = 2 ** 31;
-
-/** The partition to send to. With `isWholeTopic`, each record's key selects the partition instead. */
-export interface SendTarget extends RequestedTarget {
-  readonly isWholeTopic?: boolean;
-  /** Whether a priority selected the partition, so that acknowledgements must name it. */
-  readonly isPrioritized?: boolean;
-}
 
 export interface BatchQueueOptions {
   /** Where records without a target of their own go. */
@@ -52,12 +53,24 @@ export interface Outgoing {
   readonly bufferBytes: number;
 }
 
+/** The layout that the server has reported for a topic when it rejected a batch. */
+export interface Correction {
+  readonly topic: string;
+  readonly count: number;
+  /** Undefined if only the count was wrong. */
+  readonly hasPriorities: boolean | undefined;
+}
+
+interface Placement {
+  readonly target: SendTarget;
+  readonly choice: PriorityChoice | undefined;
+}
+
 /** A record that is being moved to another batch. */
-interface Moving {
+interface Moving extends Placement {
   readonly from: PendingBatch;
   readonly at: number;
   readonly record: RecordInput;
-  readonly target: SendTarget;
 }
 
 /** The state for a topic used with `partition: "all"`, where each record's key determines its partition. */
@@ -76,7 +89,8 @@ interface WholeTopic {
  * - A batch is kept until it is acknowledged, so that it can be resent.
  * - A sealed batch never changes, so a retry has the same bytes and the same sequence number.
  * - With `partition: "all"`, each batch includes the partition count for which it was built. If the server rejects that
- *   count as outdated, all buffered records of the topic are repartitioned, in their original order.
+ *   count as outdated, all buffered records of the topic are repartitioned, in their original order. The same
+ *   holds for whether the topic has priorities, which a batch states if any of its records has a priority.
  * - The buffer has a byte limit and a record limit. It exceeds `bufferBytesMax` only to hold one record that is larger
  *   than that limit.
  */
@@ -88,6 +102,8 @@ export class BatchQueue {
   /** The number of destinations other than `#own`. */
   #othersCount = 0;
   readonly #wholeTopics = new Map<string, WholeTopic>();
+  /** The topics to which a record with a priority was sent. */
+  readonly #prioritized = new Set<string>();
   /** The whole topics whose number of partitions is not known yet. */
   readonly #uncounted = new Map<string, SendTarget>();
   /**
@@ -95,7 +111,7 @@ export class BatchQueue {
    * wait here too, so that all records keep their order.
    */
   readonly #unplaced: Destination;
-  readonly #unplacedTargets: SendTarget[] = [];
+  readonly #unplacedTargets: Placement[] = [];
   /** The next serial number for `PendingBatch.serials`. */
   #placedCount = 0;
   readonly #builders: Builders;
@@ -149,7 +165,10 @@ export class BatchQueue {
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
     this.#recordsMax =
       producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);
-    const longest = withFields(target, { partitionCount: baseLimits.topicPartitionsMax });
+    const longest = withFields(target, {
+      partitionCount: baseLimits.topicPartitionsMax,
+      assumesPriorities: true,
+    });
     const head = encodeProduceBatchHead(longest, batchBytesMax, Number.MAX_SAFE_INTEGER);
     this.#spareBytes = head.length + batchBytesMax;
   }
@@ -210,57 +229,72 @@ export class BatchQueue {
     unplaced.open = undefined;
     unplaced.builder = undefined;
     this.#move(
-      records.map((record, at) => ({ from, at, record, target: targets[at] as SendTarget })),
+      records.map((record, at) => withFields(targets[at] as Placement, { from, at, record })),
     );
   }
 
   /**
-   * If the server rejected the oldest batch because it was built for an outdated partition count, returns the topic and
-   * the current count from `error`.
+   * If the server rejected the oldest batch because it was built for an outdated partition count or with a wrong
+   * assumption about priorities, returns the current layout from `error`.
    */
-  correction(error: ProglogError): { readonly topic: string; readonly count: number } | undefined {
+  correction(error: ProglogError): Correction | undefined {
     const oldest = this.#sealed.peek();
     if (this.#sentCount === 0 || oldest?.placed === undefined) return undefined;
     const { topic } = oldest.destination;
     const count = partitionCountIn(error, topic);
-    return count === undefined ? undefined : { topic, count };
+    return count === undefined
+      ? undefined
+      : { topic, count, hasPriorities: hasPrioritiesIn(error) };
   }
 
   /**
    * Repartitions all buffered records of a topic, after the server has rejected the oldest batch for its outdated
-   * partition count. Call `rewind` first. Returns false, and changes nothing, if a record could be appended twice.
+   * layout. Call `rewind` first. Returns false, and changes nothing, if a record could be appended twice, or if its caller
+   * has required a partition or an offset that it cannot get.
    *
    * Repartitioning is safe only if the server has stored none of the batches:
    *
    * - The rejected batch is not stored. Otherwise the server would have reported a duplicate, which it checks first.
-   * - Later batches with the same count are not stored either, because the server never skips a batch of a stream.
-   * - A later batch with a different count may be stored if its response was lost. The topic may have been recreated
-   *   with that count after the oldest batch was first sent.
+   * - Later batches with the same assumption are not stored either, because the server never skips a batch of a stream.
+   * - A later batch with a different assumption may be stored if its response was lost. The topic may have been recreated
+   *   with that layout after the oldest batch was first sent.
    */
-  placeAgain(topic: string, count: number): boolean {
+  placeAgain({ topic, count, hasPriorities }: Correction): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
-    const { target } = this.#wholeTopics.get(topic) as WholeTopic;
     const belongsToTopic = (batch: PendingBatch): boolean => batch.destination.topic === topic;
-    const rejectedCount = this.#sealed.peek()?.placed?.count;
-    const mayBeAppended = (batch: PendingBatch): boolean =>
-      belongsToTopic(batch) && batch.placed?.count !== rejectedCount && batch.openAttempts > 0;
-    if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
-    if (this.#othersCount + count > baseLimits.partitionsMax) return false;
+    const assumptionOf = (batch: PendingBatch): number | boolean | undefined =>
+      hasPriorities === undefined ? batch.placed?.count : batch.assumesPriorities;
+    const rejected = assumptionOf(this.#sealed.peek() as PendingBatch);
+    const mustStay = (batch: PendingBatch): boolean =>
+      (assumptionOf(batch) !== rejected && batch.openAttempts > 0) ||
+      (hasPriorities === true && [...(batch.choices?.values() ?? [])].some(isContradictory));
+    const buffered = [...this.#sealed.slice(0, this.#sealed.length), ...this.newest];
+    if (buffered.filter(belongsToTopic).some(mustStay)) return false;
+    if (this.#own.topic === topic && this.#own.expectedOffset !== undefined) return false;
+    if (this.#othersCount + Math.max(count, PRIORITIES.length) > baseLimits.partitionsMax) {
+      return false;
+    }
     this.#sealTopic(topic);
     const all = this.#forget(this.#sealed.length);
     for (const batch of all) if (!belongsToTopic(batch)) this.#enqueue(batch);
     const batches = all.filter(belongsToTopic);
     for (const { destination, sequence } of batches.toReversed()) destination.sequence = sequence;
-    this.setPartitionsCount(target, count);
+    const whole = this.#wholeTopics.get(topic)?.target;
+    if (whole !== undefined) this.setPartitionsCount(whole, count);
     const moving = batches.flatMap((from) => {
-      assert(from.placed !== undefined, "after one batch of a topic, all state a number");
-      return decodeBatch(from.placed.plain).map((record, at) => ({
-        from,
-        at,
-        record,
-        target: from.chosen?.has(at) ? from.destination.target : target,
-        serial: from.serials?.[at] as number,
-      }));
+      assert(from.placed !== undefined, "after one batch of a topic, all can be repartitioned");
+      return decodeBatch(from.placed.plain).map((record, at) => {
+        const choice = from.choices?.get(at);
+        const isByKey = whole !== undefined && from.chosen?.has(at) !== true;
+        return {
+          from,
+          at,
+          record,
+          target: isByKey ? whole : from.destination.target,
+          choice: choice && withFields(choice, { applies: hasPriorities ?? choice.applies }),
+          serial: from.serials?.[at] ?? -1,
+        };
+      });
     });
     this.#move(moving.sort((a, b) => a.serial - b.serial));
     return true;
@@ -276,8 +310,8 @@ export class BatchQueue {
    */
   #move(records: readonly Moving[]): void {
     const results = new Map<PendingBatch, Sent[]>();
-    for (const { from, at, record, target } of records) {
-      const sent = this.#place(record, target, 0);
+    for (const { from, at, record, target, choice } of records) {
+      const sent = this.#place(record, target, 0, choice);
       assert(sent !== undefined, "batches can be sealed when the partitions are known");
       const result = results.get(from) ?? [];
       result[at] = sent;
@@ -327,49 +361,74 @@ export class BatchQueue {
 
   /**
    * Adds a record; returns undefined if the buffer is full. Throws if the record does not fit into
-   * any batch.
+   * any batch. `choice` is for a record with a priority, and must name `target`.
    */
-  put(record: RecordInput, target: SendTarget = this.#options.target): Sent | undefined {
+  put(
+    record: RecordInput,
+    target: SendTarget = this.#options.target,
+    choice?: PriorityChoice,
+  ): Sent | undefined {
     if (this.#sealedRecords + this.#openRecords >= this.#recordsMax) return undefined;
     const bytes = this.#sealedBytes + this.#openBytes + recordSize(record);
     if (bytes > this.#options.bufferBytesMax && !this.isEmpty) return undefined;
     const nowMs = record.timestampMs ? 0 : this.#now();
     this.#options.compressor?.checkTopic(target.log);
     const isUncounted = target.isWholeTopic === true && !this.#wholeTopics.has(target.log);
-    if (!isUncounted && this.#uncounted.size === 0) return this.#place(record, target, nowMs);
+    if (!isUncounted && this.#uncounted.size === 0) {
+      return this.#place(record, target, nowMs, choice);
+    }
     if (this.#unplacedTargets.length >= limits.producerUnplacedRecordsMax) return undefined;
     // `#destinationOf` throws if the producer uses too many partitions. Call it now, so that only this record fails.
     // Otherwise it would throw later, while all records in `#unplaced` are being moved to their partitions.
-    if (target.isWholeTopic !== true) this.#destinationOf(target);
+    const placed = choice === undefined ? target : targetOfChoice(choice);
+    if (placed.isWholeTopic !== true) this.#destinationOf(placed);
     if (!this.#add(this.#unplaced, record, nowMs)) return undefined;
     if (isUncounted && !this.#uncounted.has(target.log)) this.#uncounted.set(target.log, target);
-    this.#unplacedTargets.push(target);
+    this.#unplacedTargets.push({ target, choice });
     return this.#lastIn(this.#unplaced);
   }
 
-  #place(record: RecordInput, target: SendTarget, nowMs: number): Sent | undefined {
+  #place(
+    record: RecordInput,
+    named: SendTarget,
+    nowMs: number,
+    choice: PriorityChoice | undefined,
+  ): Sent | undefined {
+    const target = choice === undefined ? named : targetOfChoice(choice);
     const whole = this.#wholeTopicOf(target);
     const isByKey = whole !== undefined && target.isWholeTopic === true;
     const destination = isByKey ? destinationOfKey(whole, record.key) : this.#destinationOf(target);
-    if (target.isPrioritized === true) destination.hasTopicAcks = true;
+    if (choice?.applies === true) destination.hasTopicAcks = true;
     if (target.create === true && destination.target.create !== true) {
       destination.target = Object.assign({}, destination.target, { create: true });
     }
-    if (!this.#add(destination, record, nowMs)) {
+    const assumesOther =
+      choice !== undefined && destination.open?.assumesPriorities === !choice.applies;
+    if (assumesOther || !this.#add(destination, record, nowMs)) {
       if (!this.isStamping) return undefined;
       assert(destination.open !== undefined, "an empty batch takes any legal record");
       this.#seal(destination);
-      return this.#place(record, target, nowMs);
+      return this.#place(record, named, nowMs, choice);
     }
     const sent = this.#lastIn(destination);
     const batch = destination.open as PendingBatch;
     if (target.partition === undefined) batch.hasUnnamed = true;
     if (isByKey && (record.key ?? null) === null) whole.keyless = batch;
-    if (whole !== undefined) {
-      const length = (batch.serials ??= []).push(this.#placedCount++);
-      if (!isByKey) (batch.chosen ??= new Set()).add(length - 1);
+    const at = (destination.builder as BatchBuilder).count - 1;
+    if (choice !== undefined) {
+      this.#prioritized.add(destination.topic);
+      batch.assumesPriorities = choice.applies;
+      (batch.choices ??= new Map()).set(at, choice);
     }
+    if (whole !== undefined || this.#isPrioritized(destination)) {
+      (batch.serials ??= [])[at] = this.#placedCount++;
+    }
+    if (whole !== undefined && !isByKey) (batch.chosen ??= new Set()).add(at);
     return sent;
+  }
+
+  #isPrioritized({ topic }: Destination): boolean {
+    return this.#prioritized.size > 0 && this.#prioritized.has(topic);
   }
 
   #wholeTopicOf({ log }: RequestedTarget): WholeTopic | undefined {
@@ -573,10 +632,13 @@ export class BatchQueue {
     const { size } = builder;
     const { expectedOffset } = destination;
     const count = this.#wholeTopicOf(destination.target)?.partitions.length;
-    const target =
-      count === undefined
-        ? destination.target
-        : withFields(destination.target, { partitionCount: count });
+    const mayMove = count !== undefined || this.#isPrioritized(destination);
+    const target = mayMove
+      ? withFields(destination.target, {
+          partitionCount: count,
+          assumesPriorities: batch.assumesPriorities,
+        })
+      : destination.target;
     batch.sequence = destination.sequence;
     const head = encodeProduceBatchHead(target, size, expectedOffset);
     if (expectedOffset !== undefined) {
@@ -589,10 +651,10 @@ export class BatchQueue {
       batch.message = this.#allocate(batch.bufferBytes);
       batch.message.set(head);
       builder.finishInto(batch.message, head.length, { stamp });
-      if (count !== undefined) batch.placed = { count, plain: batch.message.subarray(head.length) };
+      if (mayMove) batch.placed = { count, plain: batch.message.subarray(head.length) };
     } else {
       const plain = builder.finish({ stamp });
-      if (count !== undefined) batch.placed = { count, plain };
+      if (mayMove) batch.placed = { count, plain };
       void compressor
         .compress(plain, () => !batch.isSettled)
         .then((bytes) => {

@@ -16,8 +16,9 @@ import {
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
-import type { BatchQueue, SendTarget } from "./batch-queue.ts";
+import type { BatchQueue, Correction } from "./batch-queue.ts";
 import { withOutcome } from "./pending-batch.ts";
+import type { SendTarget } from "./send-target.ts";
 
 export interface DeliveryOptions {
   readonly idempotent: boolean;
@@ -40,8 +41,8 @@ export interface DeliveryEvents {
   acknowledged(response: BatchResponse, target: RequestedTarget): void;
   /** The buffer has more free space. */
   onCapacity(): void;
-  /** Called when the server has rejected a batch for an outdated partition count. `count` is the current count. */
-  corrected(topic: string, count: number): void;
+  /** Called when the server has rejected a batch for an outdated layout, and the records have been placed again. */
+  corrected(correction: Correction): void;
   /** Called when in-flight batches have failed and will not be retried. The producer keeps sending later batches. */
   lost(error: ProglogError): void;
   /**
@@ -383,10 +384,9 @@ export class Delivery {
     // Repartitioning is safe only if the error guarantees that none of the in-flight batches was appended. Otherwise
     // resend them unchanged. The server rejects them again on the next stream, this time with that guarantee.
     if (correction !== undefined && error.notAppended) {
-      const { topic, count } = correction;
-      if (!this.#queue.placeAgain(topic, count)) return false;
+      if (!this.#queue.placeAgain(correction)) return false;
       this.#isDue = true;
-      this.#events.corrected(topic, count);
+      this.#events.corrected(correction);
     }
     return true;
   }

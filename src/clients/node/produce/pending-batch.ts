@@ -1,6 +1,7 @@
 import type { BatchResponse, RequestedTarget } from "#api/codecs";
 import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError, throwToCaller } from "#base";
 import type { SelectedPartition } from "#clients/core";
+import type { PriorityChoice } from "./send-target.ts";
 
 /** The acknowledgement of a durable record. */
 export interface Ack {
@@ -69,13 +70,13 @@ export class PendingBatch {
   /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
   /**
-   * Set only with `partition: "all"`. `count` is the partition count for which the batch was built. `plain` is the
-   * uncompressed batch, kept so that its records can be repartitioned if that count turns out to be outdated.
+   * Set only for a topic that is used with `partition: "all"` or with priorities. `count` is the partition count that the
+   * batch states. `plain` is the uncompressed batch, kept so that its records can be repartitioned.
    */
-  placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
+  placed: { readonly count: number | undefined; readonly plain: Uint8Array } | undefined;
   /**
-   * Set only with `partition: "all"`. Each record's serial number, which preserves the order of the `send` calls if the
-   * records are repartitioned.
+   * Each record's serial number, which preserves the order of the `send` calls if the records are repartitioned. A record
+   * has none if it was added before its topic was used with `partition: "all"` or with priorities.
    */
   serials: number[] | undefined;
   /**
@@ -83,6 +84,10 @@ export class PendingBatch {
    * Repartitioning leaves these records in that partition.
    */
   chosen: Set<number> | undefined;
+  /** How each record that has a priority was placed, by its index. */
+  choices: Map<number, PriorityChoice> | undefined;
+  /** The assumption that all `choices` share. */
+  assumesPriorities: boolean | undefined;
   /** The sequence of its first record, set when the batch is sealed. */
   sequence = 0;
   /** The batch was sent on more than one stream. */
@@ -106,6 +111,7 @@ export class PendingBatch {
     // Free this memory, because the caller may keep a `Sent`, which references this batch.
     this.placed = undefined;
     this.serials = undefined;
+    this.choices = undefined;
     if ("result" in outcome) this.#result?.resolve(outcome.result);
     else this.#result?.reject(outcome.error);
   }

@@ -95,7 +95,9 @@ export async function produceAll(
   const headers = calls.traceHeaders();
   const traced = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
   const append = () => placeAndAppend(calls, appends, traced, isWhole, signal);
-  return appends.some(hasPriority) ? calls.priorities.repeatIfOutdated(append) : append();
+  return appends.some(hasPriority)
+    ? calls.priorities.repeatIfOutdated(append, appends.length)
+    : append();
 }
 
 function hasPriority({ priority }: TopicAppend): boolean {
@@ -109,20 +111,23 @@ async function placeAndAppend(
   isWhole: readonly boolean[],
   signal: AbortSignal | undefined,
 ): Promise<AppendResult[]> {
-  const chosen = appends.some(hasPriority)
+  const placements = appends.some(hasPriority)
     ? await Promise.all(
         appends.map(({ topic, partition, priority }) =>
           calls.priorities.withPartition(
             { topic, partition },
             { priority, signal },
-            (found) => found,
+            (found, assumesPriorities) => ({ found, assumesPriorities }),
           ),
         ),
       )
     : [];
-  const given = traced.map((part, at) =>
-    chosen[at] === undefined ? part : withFields(part, { partition: chosen[at] }),
-  );
+  const chosen = placements.map(({ found }) => found);
+  const given = traced.map((part, at) => {
+    if (placements[at] === undefined) return part;
+    const { found: partition = part.partition, assumesPriorities } = placements[at];
+    return withFields(part, { partition, assumesPriorities });
+  });
   const isByKey = (at: number): boolean => isWhole[at] === true && chosen[at] === undefined;
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
     const responses = await sendParts(calls, parts.flat(), signal);

@@ -4,7 +4,9 @@ import {
   checkRecord,
   DEFAULT_TOPIC,
   invalid,
+  isPriority,
   onAbort,
+  type Priority,
   type ProducerRecord,
   ProglogError,
   type RecordInput,
@@ -21,10 +23,11 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { warnings } from "../warnings.ts";
-import { BatchQueue, type SendTarget } from "./batch-queue.ts";
+import { BatchQueue } from "./batch-queue.ts";
 import { type Compression, compressorFor } from "./compressor.ts";
 import { Delivery, type DeliveryOptions } from "./delivery.ts";
 import { type Ack, type Sent, type TopicAck, withOutcome } from "./pending-batch.ts";
+import type { PriorityChoice, SendTarget } from "./send-target.ts";
 import { withTrace } from "./trace-headers.ts";
 import type { PriorityOptions } from "#clients/core";
 
@@ -115,8 +118,9 @@ function namedBy({ log, partition, isWholeTopic }: SendTarget): {
 
 interface WaitingSend<A extends Ack> {
   readonly record: RecordInput;
-  target: SendTarget | undefined;
-  /** Set while the partition for the record's priority is being looked up. It never rejects. */
+  readonly target: SendTarget | undefined;
+  choice?: PriorityChoice | undefined;
+  /** Set while `choice` is being looked up. It never rejects. */
   lookup?: Promise<void> | undefined;
   readonly resolve: (sent: Sent<A>) => void;
   readonly reject: (error: ProglogError) => void;
@@ -186,7 +190,10 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
         this.#admit();
         if (this.#queue.isEmpty && this.#waiting.length === 0) calls.buffering.delete(this);
       },
-      corrected: (topic, count) => calls.counts.set(topic, count),
+      corrected: ({ topic, count, hasPriorities }) => {
+        calls.counts.set(topic, count, hasPriorities);
+        if (hasPriorities !== undefined) calls.priorities.learn(topic, hasPriorities);
+      },
       lost: (error) => {
         this.#unreported ??= error;
       },
@@ -218,8 +225,6 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
     let sent: Sent<A> | undefined;
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
-      const { priority, topic = this.#target.log } = options;
-      if (priority !== undefined) this.#calls.priorities.recheck(topic, priority);
       sent = this.trySend(record, options);
       if (sent === undefined) {
         return this.#waitForCapacity(this.#recordOf(record), options).catch(throwToCaller);
@@ -247,14 +252,10 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
       const { priority } = options;
       const target = this.#targetOf(options);
       if (priority === undefined) return this.#put(bytes, target);
-      const { priorities } = this.#calls;
-      const named = namedBy(target ?? this.#target);
-      const applies = priorities.known(named.topic, priority);
+      const named = target ?? this.#target;
+      const applies = this.#calls.priorities.known(namedBy(named).topic, priority);
       if (applies === undefined) return undefined;
-      return this.#put(
-        bytes,
-        this.#prioritized(target, priorities.partitionOf(named, priority, applies)),
-      );
+      return this.#put(bytes, target, this.#choiceOf(named, priority, applies));
     } catch (error) {
       throw notSent(error);
     }
@@ -388,24 +389,21 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
       : checkTarget({ log: topic, partition: chosen, create });
   }
 
-  #prioritized(
-    target: SendTarget | undefined,
-    partition: number | undefined,
-  ): SendTarget | undefined {
-    if (partition === undefined) return target;
-    const { log, create } = target ?? this.#target;
-    return { log, create, partition, isPrioritized: true };
+  /** Warns if the priority is ignored, and throws if it contradicts the partition. */
+  #choiceOf(named: SendTarget, priority: Priority, applies: boolean): PriorityChoice | undefined {
+    this.#calls.priorities.partitionOf(namedBy(named), priority, applies);
+    return isPriority(priority) ? { priority, applies, named } : undefined;
   }
 
   /** Finds the partition for a blocked `send` call's priority. Later calls wait behind it, to keep their order. */
-  async #lookUp(waiting: WaitingSend<A>, { priority }: PriorityOptions): Promise<void> {
+  async #lookUp(waiting: WaitingSend<A>, priority: Priority): Promise<void> {
     this.#calls.buffering.add(this);
     try {
-      const named = namedBy(waiting.target ?? this.#target);
-      waiting.target = await this.#calls.priorities.withPartition(
-        named,
+      const named = waiting.target ?? this.#target;
+      waiting.choice = await this.#calls.priorities.withAnswer(
+        namedBy(named).topic,
         { priority },
-        (partition) => this.#prioritized(waiting.target, partition),
+        (applies) => this.#choiceOf(named, priority, applies),
       );
     } catch (error) {
       const at = this.#waiting.indexOf(waiting);
@@ -417,9 +415,13 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
     if (this.#queue.isEmpty && this.#waiting.length === 0) this.#calls.buffering.delete(this);
   }
 
-  #put(record: RecordInput, target: SendTarget | undefined): Sent<A> | undefined {
+  #put(
+    record: RecordInput,
+    target: SendTarget | undefined,
+    choice?: PriorityChoice,
+  ): Sent<A> | undefined {
     const { steps, isEmpty } = this.#queue;
-    const sent = this.#queue.put(record, target) as Sent<A> | undefined;
+    const sent = this.#queue.put(record, target, choice) as Sent<A> | undefined;
     if (isEmpty && sent !== undefined) this.#calls.buffering.add(this);
     if (this.#queue.steps !== steps) {
       // Schedule this before `opened()` below schedules the new batch for sending. Both use `setImmediate`, so the
@@ -468,7 +470,7 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
         reject(notSent(error));
       });
       this.#waiting.push(waiting);
-      if (options.priority !== undefined) waiting.lookup = this.#lookUp(waiting, options);
+      if (options.priority !== undefined) waiting.lookup = this.#lookUp(waiting, options.priority);
     });
   }
 
@@ -477,7 +479,7 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
     for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
       if (first.lookup !== undefined) return;
       try {
-        const sent = this.#put(first.record, first.target);
+        const sent = this.#put(first.record, first.target, first.choice);
         if (sent === undefined) return;
         this.#waiting.shift();
         first.resolve(sent);

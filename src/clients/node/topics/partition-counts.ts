@@ -14,6 +14,7 @@ import {
   DEFAULT_TOPIC,
   encodeBatch,
   hasCode,
+  hasPrioritiesIn,
   partitionCountIn,
   placementsMax,
   ProglogError,
@@ -173,8 +174,10 @@ export class PartitionCounts {
     for (const { log } of targets) {
       const count = partitionCountIn(error, log);
       if (count === undefined) continue;
-      if (count !== this.known(log)) this.set(log, count);
-      return true;
+      const hasPriorities = hasPrioritiesIn(error);
+      if (count !== this.known(log)) this.set(log, count, hasPriorities);
+      // After a wrong assumption about priorities, the caller must choose the partitions again.
+      return hasPriorities === undefined;
     }
     // The error contains no partition count. Either the topic does not exist, or the partition does not exist and the
     // server (0.3.0 or older) omits the count. Retry only if the append used a cached count, which may be outdated.

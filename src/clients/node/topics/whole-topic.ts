@@ -9,6 +9,7 @@ import {
   withFields,
 } from "#base";
 import {
+  assumptionIn,
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
@@ -123,7 +124,13 @@ export class WholeTopic extends TopicJobs {
     const result = this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessCount++ % count;
-      const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
+      const topic = new Topic(this.#calls, {
+        log,
+        partition,
+        create,
+        partitionCount: count,
+        assumesPriorities: assumptionIn(options),
+      });
       const { offset, term, timestampMs, duplicate, receipt } = await topic.produce(record, {
         signal,
       });

@@ -13,7 +13,6 @@ import {
   type SchemaVersion,
   validatedParts,
 } from "#base";
-import { RecheckBudget } from "#clients/core";
 import { jsonCheckOf } from "#schemas/formats";
 import type { Calls } from "../calls.ts";
 import * as limits from "../limits.ts";
@@ -22,6 +21,7 @@ import { type Codec, json, stringify } from "./codec.ts";
 import { asJson, differences, jsonText } from "./json-value.ts";
 import { after } from "./standard-schema.ts";
 import type { Stored, StoredForm } from "./stored-form.ts";
+import { RecheckBudget } from "./recheck-budget.ts";
 
 /** A codec that tags each record with a schema version registered under the registry subject `<topic>-value`. */
 export interface RegisteredSchema<Input, Output = Input> extends Codec<Input, Output> {

@@ -116,13 +116,7 @@
  * leader lacks the entry, it is truncated everywhere. A sole voter commits every entry that survives log recovery. In
  * each row, a producer that retries its batch gets it stored exactly once, by invariant 5.
  */
-import {
-  assert,
-  LARGE_RECORDS_LEVEL,
-  placementCountOf,
-  ProglogError,
-  TRANSACTIONS_LEVEL,
-} from "#base";
+import { assert, LARGE_RECORDS_LEVEL, ProglogError, TRANSACTIONS_LEVEL } from "#base";
 import type { EntryExtender } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE } from "#storage/log";
 import type { Log, TopicChange } from "#storage/log";
@@ -156,7 +150,7 @@ import { Responder, type ResponderDeps } from "./responder.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { levelOf, partitionCountRejection, reasonOf, TopicRules } from "./topic-rules.ts";
+import { levelOf, placementRejection, reasonOf, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 
@@ -351,7 +345,7 @@ export class Decider {
       // Check the partition count and the producer table's capacity only for a new batch. A duplicate must succeed with
       // the offsets of its original, even if the topic has gained partitions in the meantime.
       const error =
-        partitionCountRejection(to, placementCountOf(partition.topic)) ??
+        placementRejection(to, partition.topic) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
       return error === undefined ? decision : { kind: "refuse", error, waitIndex: lastIndex };
     }

@@ -289,7 +289,8 @@ export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | unde
     a === b ||
     (a?.topic === b?.topic &&
       a?.partition === b?.partition &&
-      a?.partitionCount === b?.partitionCount)
+      a?.partitionCount === b?.partitionCount &&
+      a?.assumesPriorities === b?.assumesPriorities)
   );
 }
 

@@ -17,6 +17,7 @@ import {
   otherPartitionCount,
   OVERLAP_LEVEL,
   placementCountOf,
+  prioritiesRejection,
   PRODUCER_EXPIRY_LEVEL,
   ProglogError,
   queueLevelOf,
@@ -43,6 +44,7 @@ import { compactionEntry } from "./compaction-rules.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
 import type { ExpiryContent, Proposal, RemovalContent } from "./proposals.ts";
 import { type TopicCreators, topicsLeft } from "./topic-creators.ts";
+import type { TargetPartition } from "../target-partition.ts";
 
 export type CleanupContent = RemovalContent | ExpiryContent | CompactionContent;
 
@@ -97,7 +99,7 @@ export class TopicRules {
    * nearly full, and is returned if the append would have to create its topic.
    *
    * Set `mayRepeat` if the batch may be a retry. The partition count is then not checked, because a duplicate must
-   * succeed even if the count has changed. Call `partitionCountRejection` once the batch is known to be new.
+   * succeed even if the count has changed. Call `placementRejection` once the batch is known to be new.
    */
   partitionFor(
     to: AppendTarget,
@@ -111,11 +113,7 @@ export class TopicRules {
       const partition = topic.partitions[to.partition];
       if (mayRepeat && partition !== undefined) return partition;
       const count = topic.partitions.length;
-      return (
-        partitionCountRejection(to, placementCountOf(topic)) ??
-        partition ??
-        unknownPartition(to, count)
-      );
+      return placementRejection(to, topic) ?? partition ?? unknownPartition(to, count);
     }
     if (to.create === true) {
       const created = admission ?? this.#creation(to.topic, subject);
@@ -321,13 +319,18 @@ function fitsNewTopic({ partition, partitionCount }: AppendTarget): boolean {
   return partition === 0 || partitionCount !== undefined;
 }
 
-/** Rejects an append that was partitioned by key with a different partition count than the topic has. */
-export function partitionCountRejection(
+/** Rejects an append whose partition was chosen for other priorities or another partition count than the topic has. */
+export function placementRejection(
   to: AppendTarget | undefined,
-  count: number,
+  topic: TargetPartition["topic"],
 ): ProglogError | undefined {
-  if (to?.partitionCount === undefined || to.partitionCount === count) return undefined;
-  return otherPartitionCount(to.topic, to.partitionCount, count);
+  if (to === undefined) return undefined;
+  const rejection = prioritiesRejection(to.topic, topic, to.assumesPriorities);
+  if (rejection !== undefined || to.partitionCount === undefined) return rejection;
+  const count = placementCountOf(topic);
+  return to.partitionCount === count
+    ? undefined
+    : otherPartitionCount(to.topic, to.partitionCount, count);
 }
 
 /** The feature level that a log needs for a change. */

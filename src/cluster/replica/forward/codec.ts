@@ -91,7 +91,13 @@ const FLAG = {
   receipt: 32,
   client: 64,
 } as const;
-const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
+/** Releases up to 0.8.0 ignore the flags for priorities. No field follows those, so they need no feature level. */
+const TARGET_FLAG = {
+  create: 1,
+  partitionCount: 2,
+  withPriorities: 4,
+  withoutPriorities: 8,
+} as const;
 /**
  * Topic names are truncated to this length, because only the leader validates them. One character over the limit is
  * enough for the leader to reject the name, as it would the full one.
@@ -354,13 +360,15 @@ function targetBytes({ topic }: AppendTarget): number {
 
 function writeTarget(
   writer: FieldWriter,
-  { topic, partition, create, partitionCount }: AppendTarget,
+  { topic, partition, create, partitionCount, assumesPriorities }: AppendTarget,
 ): void {
   writer.shortText(topic.slice(0, TOPIC_CHARS_SENT_MAX));
   writer.u32(partition);
   writer.u8(
     (create === true ? TARGET_FLAG.create : 0) |
-      (partitionCount === undefined ? 0 : TARGET_FLAG.partitionCount),
+      (partitionCount === undefined ? 0 : TARGET_FLAG.partitionCount) |
+      (assumesPriorities === true ? TARGET_FLAG.withPriorities : 0) |
+      (assumesPriorities === false ? TARGET_FLAG.withoutPriorities : 0),
   );
   if (partitionCount !== undefined) writer.u32(partitionCount);
 }
@@ -370,8 +378,12 @@ function readTarget(reader: FieldReader): AppendTarget {
   const partition = reader.u32();
   const flags = reader.u8();
   const create = (flags & TARGET_FLAG.create) !== 0;
-  if ((flags & TARGET_FLAG.partitionCount) === 0) return { topic, partition, create };
-  return { topic, partition, create, partitionCount: reader.u32() };
+  const to =
+    (flags & TARGET_FLAG.partitionCount) === 0
+      ? { topic, partition, create }
+      : { topic, partition, create, partitionCount: reader.u32() };
+  if ((flags & (TARGET_FLAG.withPriorities | TARGET_FLAG.withoutPriorities)) === 0) return to;
+  return withFields(to, { assumesPriorities: (flags & TARGET_FLAG.withPriorities) !== 0 });
 }
 
 function budgetOf(max: number): ElementBudget {

@@ -13,6 +13,7 @@ import {
   isInternalName,
   partitionOfKey,
   placementCountOf,
+  prioritiesRejection,
   ProglogError,
   recordLimitOf,
   recordSize,
@@ -246,6 +247,16 @@ export function placeOutputs(
   }
 }
 
+/** Throws if the output's partition was chosen with a wrong assumption about the topic's priorities. */
+export function checkPriorities(
+  topics: Topics,
+  { topic, assumesPriorities }: Pick<WorkOutput, "topic" | "assumesPriorities">,
+): void {
+  if (assumesPriorities === undefined) return;
+  const rejection = prioritiesRejection(topic, topics.named(topic), assumesPriorities);
+  if (rejection !== undefined) throw rejection;
+}
+
 export function placeOutput(topics: Topics, output: WorkOutput, keylessSerial: number): Attachment {
   const { topic, record } = output;
   if (topic === DEFAULT_TOPIC || topic === "") {
@@ -253,6 +264,7 @@ export function placeOutput(topics: Topics, output: WorkOutput, keylessSerial: n
   }
   if (isInternalName(topic)) throw rejected(`the topic "${topic}" is internal`);
   checkTopicName(topic);
+  checkPriorities(topics, output);
   checkRecord(record, limitOf(topics, topic));
   return placeRecord(topics, output, keylessSerial);
 }

@@ -34,6 +34,7 @@ import type {
   WorkCaller,
   WorkControl,
 } from "#server/service";
+import { checkPriorities } from "./attachments.ts";
 import type { Activity, GroupName } from "./activity.ts";
 import { clearWork } from "./clearing.ts";
 import type { DelayedTopic } from "./delays/delayed-topic.ts";
@@ -133,6 +134,10 @@ export class Consumers implements ConsumerControl, WorkControl {
     const { leadership, table } = this.#current ?? (await this.#state.loaded(caller.signal));
     const topic = this.#topicOf(request);
     const { topics } = this.#deps;
+    // Reject the whole request, which the client repeats. Rejecting a result would cost its record an attempt.
+    for (const { outputs = [] } of request.results) {
+      for (const output of outputs) checkPriorities(topics, output);
+    }
     if (awaitsLargeRecords(topics) && hasLargeOutput(topics, request)) {
       await allowLargeRecords(topics);
     }

@@ -466,6 +466,11 @@ const produceRecords = operation("produceRecords", {
       "The priority of the records. If the topic has no priorities, it is ignored, and the response has `warnings`.",
       { type: "string", enum: ["high", "normal", "low"] },
     ),
+    inQuery(
+      "assumes_priorities",
+      "Whether the client assumed that the topic has priorities when it chose `partition`. If that is wrong, the request fails with `UNKNOWN_LOG` and the detail `has_priorities`.",
+      { type: "boolean" },
+    ),
     inQuery("expected_offset", "NDJSON only: see `ProduceRequest`.", ref("Offset")),
     inQuery(
       "producer_id",

@@ -4,13 +4,14 @@ import type { CompiledDecoder, CompiledEncoder } from "../plan-types.ts";
 
 export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
   WorkOutput(reader, decoder, fields) {
-    let v0: unknown, v1: unknown, v2: unknown, v3;
+    let v0: unknown, v1: unknown, v2: unknown, v3, v4;
     while (reader.next()) {
       switch (reader.field) {
         case 1: v0 = decoder.readField(fields[0]!, reader, v0); break;
         case 2: v1 = decoder.readField(fields[1]!, reader, v1); break;
         case 10: v2 = decoder.readField(fields[2]!, reader, v2); break;
         case 20: v3 = reader.uint32(); break;
+        case 25: v4 = reader.bool(); break;
         default: reader.skip();
       }
     }
@@ -19,6 +20,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
       delayed: v1 === undefined ? undefined : decoder.finish(fields[1]!, v1),
       topic: decoder.finish(fields[2]!, v2),
       partition: v3,
+      assumesPriorities: v4,
     };
   },
   WorkResult(reader, decoder, fields) {
@@ -128,7 +130,8 @@ export const ENCODERS: Readonly<Record<string, CompiledEncoder>> = {
     (message["record"] === undefined ? 0 : encoder.field(fields[0]!, message["record"])) +
     (message["delayed"] === undefined ? 0 : encoder.field(fields[1]!, message["delayed"])) +
     encoder.field(fields[2]!, message["topic"]) +
-    (message["partition"] === undefined ? 0 : encoder.field(fields[3]!, message["partition"])),
+    (message["partition"] === undefined ? 0 : encoder.field(fields[3]!, message["partition"])) +
+    (message["assumesPriorities"] === undefined ? 0 : encoder.field(fields[4]!, message["assumesPriorities"])),
   WorkResult: (message, encoder, fields) =>
     encoder.field(fields[0]!, message["lease"]) +
     encoder.field(fields[1]!, message["offset"]) +

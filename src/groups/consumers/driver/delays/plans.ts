@@ -222,7 +222,7 @@ function planChange(
     record &&
     placeOutput(
       context.deps.topics,
-      { topic: source.name, partition, record },
+      { topic: source.name, partition, assumesPriorities: change.assumesPriorities, record },
       context.keylessSerial,
     );
   if (placed !== undefined && (delayMs ?? change.atMs ?? cron) === undefined) {

@@ -1,10 +1,9 @@
 const WINDOW_MS = 1_000;
-export const RECHECKS_PER_WINDOW = 10;
+const RECHECKS_PER_WINDOW = 10;
 
 /**
- * No server tells a client that a topic was recreated or reconfigured. So before a client ignores or rejects input
- * because of a cached fact, it looks that fact up again. This limits those lookups in a program that keeps passing such
- * input.
+ * No server tells a client that a topic was reconfigured. So before a codec converts or rejects input because of a cached
+ * setting, it looks that setting up again. This limits those lookups in a program that keeps passing such input.
  */
 export class RecheckBudget {
   #sinceMs = -Infinity;
