@@ -131,7 +131,8 @@ test("a round that is sent between two commits of one fsync does not open the wi
 });
 
 test("small rounds that share an fsync with a large one do not raise the base latency", () => {
-  for (const isInParts of [false, true]) {
+  // The large round commits with the small one, or its first part does, or it commits a moment later.
+  for (const firstCommit of [2, 1, 0]) {
     const window = new CommitWindow();
     window.sent(1, 200, 200, 0);
     window.committed(1, 1);
@@ -139,7 +140,7 @@ test("small rounds that share an fsync with a large one do not raise the base la
       const nowMs = 10 * index;
       window.sent(index, 200, 200, nowMs);
       window.sent(index + 2, MB, MB, nowMs, [{ lastIndex: index + 1, dataBytes: MB / 2 }]);
-      if (isInParts) window.committed(index + 1, nowMs + 500);
+      window.committed(index + firstCommit, nowMs + 500);
       window.committed(index + 2, nowMs + 500);
       assert.equal(window.bytesMax, limits.commitWindowBytesMin);
     }

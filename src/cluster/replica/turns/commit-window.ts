@@ -70,7 +70,7 @@ export class CommitWindow {
   #baseMs: [number, number] = [Infinity, Infinity];
   #baseAtMs = -Infinity;
   #wantsProbe = false;
-  /** Whether the latest sample of the base latency was discarded, because a large write was committed with it. */
+  /** Whether the latest sample of the base latency was discarded, because it may have shared a large write's fsync. */
   #isSampleSpoiled = false;
   /** The index of a probe that must be committed before more data is sent. */
   #loneProbeIndex: number | undefined;
@@ -214,7 +214,11 @@ export class CommitWindow {
   #sampleBase({ totalBytes, sentAtMs }: Flight, nowMs: number, hasLargeWrite: boolean): void {
     const latencyMs = nowMs - sentAtMs;
     const isSmall = totalBytes <= limits.smallAppendBytesMax;
-    const isValid = (isSmall && !hasLargeWrite) || latencyMs < this.#base;
+    // If only some of the quorum wrote this round together with a later large one, the two commit moments apart. A sudden
+    // rise therefore counts only if no large write is in flight.
+    const isSudden = latencyMs > 2 * this.#baseMs[1] + limits.commitQueueMs;
+    const isSpoiled = hasLargeWrite || (isSudden && this.#bytes > limits.smallAppendBytesMax);
+    const isValid = (isSmall && !isSpoiled) || latencyMs < this.#base;
     if (isValid) this.#baseMs = [this.#baseMs[1], latencyMs];
     if (isSmall) this.#isSampleSpoiled = !isValid;
   }
