@@ -7,6 +7,7 @@ import * as browser from "../../src/clients/browser/index.ts";
 import { type Client, connect } from "../../src/clients/node/index.ts";
 import { PATIENT, startCluster } from "../support/cluster.ts";
 import { startServer } from "../support/server.ts";
+import { postWork, resultOf } from "../support/work-calls.ts";
 
 const HIGH = { priority: "high" } as const;
 const ALL = { partition: "all" } as const;
@@ -31,7 +32,8 @@ async function start(t: TestContext) {
   };
   const countsIn = async (name: string): Promise<number[]> =>
     (await other.describeTopic(name)).partitions.map(({ next }) => next);
-  return { other, node, web: browser.connect(`http://${rpcAddress}`), recreate, countsIn };
+  const web = browser.connect(`http://${rpcAddress}`);
+  return { other, node, web, rpcAddress, recreate, countsIn };
 }
 
 test("each way to append follows a topic that is recreated with or without priorities", async (t) => {
@@ -154,6 +156,46 @@ test("a producer fails if a recreation makes a record's partition contradict its
   producer.trySend(JOB, HIGH);
   await assert.rejects(producer.flush(), { code: "UNKNOWN_LOG", notAppended: true });
   assert.deepEqual(await countsIn("jobs"), [0, 0, 0]);
+});
+
+test("a producer with expectOffset() fails instead of moving its records", async (t) => {
+  const { other, node, recreate, countsIn } = await start(t);
+  for (const [offset, code] of ["UNKNOWN_LOG", "OFFSET_MISMATCH"].entries()) {
+    const name = `jobs-${offset}`;
+    await other.createTopic(name);
+    await using producer = node.topic(name).producer();
+    await producer.send(JOB, HIGH);
+    await producer.flush();
+    await recreate(name, { priorities: true });
+    producer.expectOffset(offset);
+    producer.trySend(JOB, HIGH);
+    await assert.rejects(producer.flush(), { code, notAppended: true });
+    assert.deepEqual(await countsIn(name), [0, 0, 0]);
+  }
+});
+
+test("a waiting result with outputs for the old topic is dropped, and that costs no attempt", async (t) => {
+  const { other, rpcAddress, recreate, countsIn } = await start(t);
+  await Promise.all([other.createTopic("orders"), other.createTopic("jobs")]);
+  await other.createTopic("full", { backlogBytesMax: 10_000 });
+  await other.createGroup("slow", { topic: "full" });
+  await other.topic("full").produce({ value: "x".repeat(11_000) });
+  await assert.rejects(other.topic("full").produce(JOB), { code: "RESOURCE_EXHAUSTED" });
+  await other.topic("orders").produce(JOB);
+  const lease = () => postWork(rpcAddress, { max_leases: 1, wait_ms: 20_000 });
+  const outputs = [
+    { topic: "full", record: JOB },
+    { topic: "jobs", record: JOB, assumes_priorities: false },
+  ];
+  const results = [resultOf(await lease(), "done", { outputs })];
+  const { refused } = await postWork(rpcAddress, { results, max_leases: 0 });
+  assert.match(refused[0]?.error.message ?? "", /waits without using an attempt/);
+
+  await recreate("jobs", { priorities: true });
+  await other.topic("full").cancelJobs("slow", { state: "waiting" });
+  const { leases } = await lease();
+  assert.deepEqual([await countsIn("jobs"), await countsIn("full")], [[0, 0, 0], [1]]);
+  assert.equal(leases[0]?.attempt, 1);
 });
 
 test("a worker's outputs follow a recreated topic, and that costs no attempt", async (t) => {

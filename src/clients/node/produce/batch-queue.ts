@@ -90,7 +90,7 @@ interface WholeTopic {
  * - A sealed batch never changes, so a retry has the same bytes and the same sequence number.
  * - With `partition: "all"`, each batch includes the partition count for which it was built. If the server rejects that
  *   count as outdated, all buffered records of the topic are repartitioned, in their original order. The same
- *   holds for whether the topic has priorities, which a batch states if any of its records has a priority.
+ *   holds for whether the topic has priorities, which all its batches state once a record has had a priority.
  * - The buffer has a byte limit and a record limit. It exceeds `bufferBytesMax` only to hold one record that is larger
  *   than that limit.
  */
@@ -102,8 +102,8 @@ export class BatchQueue {
   /** The number of destinations other than `#own`. */
   #othersCount = 0;
   readonly #wholeTopics = new Map<string, WholeTopic>();
-  /** The topics to which a record with a priority was sent. */
-  readonly #prioritized = new Set<string>();
+  /** For each topic to which a record with a priority was sent, whether its open batches assume that it has priorities. */
+  readonly #assumptions = new Map<string, boolean>();
   /** The whole topics whose number of partitions is not known yet. */
   readonly #uncounted = new Map<string, SendTarget>();
   /**
@@ -263,7 +263,7 @@ export class BatchQueue {
     assert(this.#sentCount === 0, "no batch is in flight");
     const belongsToTopic = (batch: PendingBatch): boolean => batch.destination.topic === topic;
     const assumptionOf = (batch: PendingBatch): number | boolean | undefined =>
-      hasPriorities === undefined ? batch.placed?.count : batch.assumesPriorities;
+      hasPriorities === undefined ? batch.placed?.count : batch.placed?.assumesPriorities;
     const rejected = assumptionOf(this.#sealed.peek() as PendingBatch);
     const mustStay = (batch: PendingBatch): boolean =>
       (assumptionOf(batch) !== rejected && batch.openAttempts > 0) ||
@@ -279,13 +279,16 @@ export class BatchQueue {
     for (const batch of all) if (!belongsToTopic(batch)) this.#enqueue(batch);
     const batches = all.filter(belongsToTopic);
     for (const { destination, sequence } of batches.toReversed()) destination.sequence = sequence;
+    if (hasPriorities !== undefined) this.#assumptions.set(topic, hasPriorities);
     const whole = this.#wholeTopics.get(topic)?.target;
     if (whole !== undefined) this.setPartitionsCount(whole, count);
     const moving = batches.flatMap((from) => {
       assert(from.placed !== undefined, "after one batch of a topic, all can be repartitioned");
+      // A batch without a count was sealed before its topic was used with `partition: "all"`.
+      const hasCount = from.placed.count !== undefined;
       return decodeBatch(from.placed.plain).map((record, at) => {
         const choice = from.choices?.get(at);
-        const isByKey = whole !== undefined && from.chosen?.has(at) !== true;
+        const isByKey = whole !== undefined && hasCount && from.chosen?.has(at) !== true;
         return {
           from,
           at,
@@ -402,9 +405,8 @@ export class BatchQueue {
     if (target.create === true && destination.target.create !== true) {
       destination.target = Object.assign({}, destination.target, { create: true });
     }
-    const assumesOther =
-      choice !== undefined && destination.open?.assumesPriorities === !choice.applies;
-    if (assumesOther || !this.#add(destination, record, nowMs)) {
+    if (choice !== undefined && !this.#assume(destination.topic, choice.applies)) return undefined;
+    if (!this.#add(destination, record, nowMs)) {
       if (!this.isStamping) return undefined;
       assert(destination.open !== undefined, "an empty batch takes any legal record");
       this.#seal(destination);
@@ -415,20 +417,29 @@ export class BatchQueue {
     if (target.partition === undefined) batch.hasUnnamed = true;
     if (isByKey && (record.key ?? null) === null) whole.keyless = batch;
     const at = (destination.builder as BatchBuilder).count - 1;
-    if (choice !== undefined) {
-      this.#prioritized.add(destination.topic);
-      batch.assumesPriorities = choice.applies;
-      (batch.choices ??= new Map()).set(at, choice);
-    }
-    if (whole !== undefined || this.#isPrioritized(destination)) {
+    if (choice !== undefined) (batch.choices ??= new Map()).set(at, choice);
+    if (whole !== undefined || this.#assumptionOf(destination) !== undefined) {
       (batch.serials ??= [])[at] = this.#placedCount++;
     }
     if (whole !== undefined && !isByKey) (batch.chosen ??= new Set()).add(at);
     return sent;
   }
 
-  #isPrioritized({ topic }: Destination): boolean {
-    return this.#prioritized.size > 0 && this.#prioritized.has(topic);
+  /**
+   * If the assumption changes, first seals the topic's open batches, so that no later record is stored before one that has
+   * to move. Returns false if that must wait for the producer's identity.
+   */
+  #assume(topic: string, hasPriorities: boolean): boolean {
+    if (this.#assumptions.get(topic) === !hasPriorities) {
+      if (!this.isStamping && !this.isEmpty) return false;
+      this.#sealTopic(topic);
+    }
+    this.#assumptions.set(topic, hasPriorities);
+    return true;
+  }
+
+  #assumptionOf({ topic }: Destination): boolean | undefined {
+    return this.#assumptions.size === 0 ? undefined : this.#assumptions.get(topic);
   }
 
   #wholeTopicOf({ log }: RequestedTarget): WholeTopic | undefined {
@@ -632,12 +643,10 @@ export class BatchQueue {
     const { size } = builder;
     const { expectedOffset } = destination;
     const count = this.#wholeTopicOf(destination.target)?.partitions.length;
-    const mayMove = count !== undefined || this.#isPrioritized(destination);
+    const assumesPriorities = this.#assumptionOf(destination);
+    const mayMove = count !== undefined || assumesPriorities !== undefined;
     const target = mayMove
-      ? withFields(destination.target, {
-          partitionCount: count,
-          assumesPriorities: batch.assumesPriorities,
-        })
+      ? withFields(destination.target, { partitionCount: count, assumesPriorities })
       : destination.target;
     batch.sequence = destination.sequence;
     const head = encodeProduceBatchHead(target, size, expectedOffset);
@@ -651,10 +660,12 @@ export class BatchQueue {
       batch.message = this.#allocate(batch.bufferBytes);
       batch.message.set(head);
       builder.finishInto(batch.message, head.length, { stamp });
-      if (mayMove) batch.placed = { count, plain: batch.message.subarray(head.length) };
+      if (mayMove) {
+        batch.placed = { count, assumesPriorities, plain: batch.message.subarray(head.length) };
+      }
     } else {
       const plain = builder.finish({ stamp });
-      if (mayMove) batch.placed = { count, plain };
+      if (mayMove) batch.placed = { count, assumesPriorities, plain };
       void compressor
         .compress(plain, () => !batch.isSettled)
         .then((bytes) => {

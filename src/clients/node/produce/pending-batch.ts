@@ -50,6 +50,14 @@ export class Destination {
 type BatchResult = BatchResponse | Sent[];
 type Outcome = { readonly result: BatchResult } | { readonly error: ProglogError };
 
+/** What a batch states about its topic, for the leader to check. */
+interface StatedLayout {
+  readonly count: number | undefined;
+  readonly assumesPriorities: boolean | undefined;
+  /** The uncompressed batch, kept so that its records can be repartitioned. */
+  readonly plain: Uint8Array;
+}
+
 /**
  * One batch of a producer. It is *open* while records are added, *sealed* once it is encoded as a request, and
  * *settled* once its outcome is known. The result promise is created lazily, so that a failed batch that no caller
@@ -69,11 +77,8 @@ export class PendingBatch {
   readonly openedAt: number;
   /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
-  /**
-   * Set only for a topic that is used with `partition: "all"` or with priorities. `count` is the partition count that the
-   * batch states. `plain` is the uncompressed batch, kept so that its records can be repartitioned.
-   */
-  placed: { readonly count: number | undefined; readonly plain: Uint8Array } | undefined;
+  /** Set when the batch is sealed, if its topic is used with `partition: "all"` or with priorities. */
+  placed: StatedLayout | undefined;
   /**
    * Each record's serial number, which preserves the order of the `send` calls if the records are repartitioned. A record
    * has none if it was added before its topic was used with `partition: "all"` or with priorities.
@@ -86,8 +91,6 @@ export class PendingBatch {
   chosen: Set<number> | undefined;
   /** How each record that has a priority was placed, by its index. */
   choices: Map<number, PriorityChoice> | undefined;
-  /** The assumption that all `choices` share. */
-  assumesPriorities: boolean | undefined;
   /** The sequence of its first record, set when the batch is sealed. */
   sequence = 0;
   /** The batch was sent on more than one stream. */
