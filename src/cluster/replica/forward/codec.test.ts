@@ -10,7 +10,7 @@ import {
   encodeForwardResults,
   encodeTargetedBatches,
   forwardedBytes,
-  withoutPartitionCounts,
+  withoutAssumptions,
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
 
@@ -107,7 +107,7 @@ test("truncated bytes, extra bytes and numbers above 2^53 are rejected", () => {
   assert.throws(() => decodeForwardResults(Uint8Array.of(5), 1), MALFORMED);
 });
 
-test("the number of partitions is forwarded, and left out for an older leader", () => {
+test("what a target assumes is forwarded, and left out for an older leader", () => {
   const plain = { topic: "orders", partition: 2, create: true };
   const body = Uint8Array.of(1, 2, 3);
   const appendsTo = (to: typeof plain): ForwardedAppend[] => {
@@ -119,12 +119,9 @@ test("the number of partitions is forwarded, and left out for an older leader", 
   };
   const encoded = (appends: ForwardedAppend[]): Uint8Array =>
     encodeForwardRequest({ term: 1, timeoutMs: 1, appends });
-  const counted = { ...plain, partitionCount: 5 };
+  const counted = { ...plain, partitionCount: 5, assumesPriorities: false };
   const [one, several] = decodeForwardRequest(encoded(appendsTo(counted))).appends;
   assert.deepEqual(one?.to, counted);
   assert.deepEqual(decodeTargetedBatches(several?.body ?? body)[0]?.to, counted);
-  assert.deepEqual(
-    encoded(appendsTo(counted).map(withoutPartitionCounts)),
-    encoded(appendsTo(plain)),
-  );
+  assert.deepEqual(encoded(appendsTo(counted).map(withoutAssumptions)), encoded(appendsTo(plain)));
 });

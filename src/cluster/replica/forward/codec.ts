@@ -9,7 +9,8 @@
  * The body is a batch, a producer name, or for an append
  * to several topics: for each batch a target · has expected offset u8 · expected offset u64 · batch
  * (length u32). A target is: topic (length u16) · partition u32 · flags u8 (1: create,
- * 2: a partition count u32 follows, only for leaders with `PLACEMENT_LEVEL`).
+ * 2: a partition count u32 follows, 4: assumes priorities, 8: assumes none). Only leaders with
+ * `PLACEMENT_LEVEL` get a flag other than 1.
  *
  * Response, for each append in the same order: 0 u8 · base offset u64 · records u32 · term u64 ·
  * timestamp u64 · duplicate u8; or 1 u8 · producer id u64 · epoch u32; or 2 u8 · length u32 · error
@@ -91,7 +92,7 @@ const FLAG = {
   receipt: 32,
   client: 64,
 } as const;
-/** Releases up to 0.8.0 ignore the flags for priorities. No field follows those, so they need no feature level. */
+/** Releases 0.4.0 to 0.8.0 ignore the flags for priorities, which no field follows. */
 const TARGET_FLAG = {
   create: 1,
   partitionCount: 2,
@@ -241,10 +242,17 @@ export function decodeForwardedRecord(body: Uint8Array): RecordInput {
   return { value, key, headers, timestampMs: timestampMs === 0 ? undefined : timestampMs };
 }
 
-/** Removes the partition counts, so that a leader without `PLACEMENT_LEVEL` can decode the append. */
-export function withoutPartitionCounts(append: ForwardedAppend): ForwardedAppend {
-  const plain = (to: AppendTarget): AppendTarget => withFields(to, { partitionCount: undefined });
-  if (append.to?.partitionCount !== undefined) return withFields(append, { to: plain(append.to) });
+/**
+ * Removes what the targets assume about their topics. A leader without `PLACEMENT_LEVEL` cannot decode a partition count,
+ * and ignores `create` if any other flag is set.
+ */
+export function withoutAssumptions(append: ForwardedAppend): ForwardedAppend {
+  const plain = ({ topic, partition, create }: AppendTarget): AppendTarget => ({
+    topic,
+    partition,
+    create,
+  });
+  if (append.to !== undefined) return withFields(append, { to: plain(append.to) });
   if (append.kind !== "batches") return append;
   const batches = decodeTargetedBatches(append.body).map((each) =>
     withFields(each, { to: plain(each.to) }),

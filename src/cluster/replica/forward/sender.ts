@@ -42,7 +42,7 @@ import {
   encodeForwardRequest,
   encodeTargetedBatches,
   forwardedBytes,
-  withoutPartitionCounts,
+  withoutAssumptions,
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
 
@@ -428,7 +428,7 @@ export class Forwarder {
     const { isPlacementChecked, hasForwardedReceipts } = this.#local.levels;
     const appends = carried.map(({ append, session }, at) =>
       placed(
-        isPlacementChecked ? append : withoutPartitionCounts(append),
+        isPlacementChecked ? append : withoutAssumptions(append),
         session?.route,
         spans[at]?.traceparent,
         hasForwardedReceipts,

@@ -1,0 +1,110 @@
+/** Appends state whether they assume priorities, which no release up to 0.8.0 knows. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as browser from "../../../src/clients/browser/index.ts";
+import { type Client, ClusterClient, connect } from "../../../src/clients/node/index.ts";
+import { makeFolder } from "../../support/program.ts";
+import { ClusterProcesses } from "../support/cluster.ts";
+import { clientOf, installRelease, PRESENT, type Version } from "./upgrade.ts";
+
+const JOB = { value: "job" };
+const HIGH = { priority: "high" } as const;
+const LAST_LEVEL = ["--feature-level-max", "8"];
+
+type AnyClient = Client | ReturnType<typeof browser.connect>;
+
+/** Each way appends one urgent job. `source` is a topic with one record. */
+const WAYS: Record<string, (client: AnyClient, name: string) => Promise<unknown>> = {
+  produce: (client, name) => client.topic(name).produce(JOB, HIGH),
+  whole: (client, name) => client.topic(name, { partition: "all" }).produce(JOB, HIGH),
+  id: (client, name) => client.topic(name).produce(JOB, { ...HIGH, jobId: "id" }),
+  queue: async (client, name) => (await client.queue(name)).add("job", HIGH),
+  producer: async (client, name) => {
+    await using producer = (client as Client).topic(name).producer();
+    await producer.send(JOB, HIGH);
+  },
+  output: (client, name) =>
+    client
+      .topic("source")
+      .consumer(name, { follow: false })
+      .run((record) => record.produce(name, JOB, HIGH)),
+};
+
+const LACKING = ["released-queue", "web-producer"];
+
+async function upgrade(cluster: ClusterProcesses, upgraded: number, flags: readonly string[] = []) {
+  assert.equal(await cluster.end(upgraded, "SIGTERM"), 0);
+  cluster.install(upgraded, PRESENT.main, flags);
+  await cluster.run(upgraded);
+  await cluster.untilEven();
+}
+
+async function followerOf(cluster: ClusterProcesses): Promise<number> {
+  return ((await cluster.leader()) + 1) % cluster.count;
+}
+
+async function appendEverywhere(cluster: ClusterProcesses, release: Version, prefix: string) {
+  await using admin = connect(cluster.addresses.join(","));
+  for (const [at, address] of cluster.addresses.entries()) {
+    // A new client for each way, because the browser client remembers that a server has rejected the field.
+    const clients: Record<string, () => AnyClient | Promise<AnyClient>> = {
+      node: () => connect(address),
+      web: () => browser.connect(`http://${address}`),
+      released: () => clientOf(release, address),
+    };
+    for (const [kind, open] of Object.entries(clients)) {
+      for (const [way, append] of Object.entries(WAYS)) {
+        if (LACKING.includes(`${kind}-${way}`)) continue;
+        const name = `${prefix}-${at}-${kind}-${way}`;
+        await admin.createTopic(name, { priorities: true });
+        await cluster.untilEven();
+        const client = await open();
+        await using _closing = Symbol.asyncDispose in client ? client : undefined;
+        await append(client, name);
+        const { partitions } = await admin.describeTopic(name);
+        assert.deepEqual(
+          partitions.map(({ next }) => next),
+          [0, 1, 0],
+          name,
+        );
+      }
+    }
+  }
+}
+
+test("priorities work through every server of a mixed cluster, under a leader of either version", async (t) => {
+  // A queue warns that its topic has another retention.
+  t.mock.method(process, "emitWarning", () => undefined);
+  t.mock.method(console, "warn", () => undefined);
+  const folder = makeFolder(t);
+  const release = installRelease(folder, "0.8.0");
+  await using cluster = await ClusterProcesses.start({ folder, main: release.main });
+  await using admin = connect(cluster.addresses.join(","));
+  await admin.createTopic("source");
+  await admin.topic("source").produce(JOB);
+  const upgraded = await followerOf(cluster);
+  await upgrade(cluster, upgraded, LAST_LEVEL);
+  assert.notEqual(await cluster.leader(), upgraded);
+  await appendEverywhere(cluster, release, "old");
+
+  await using operator = new ClusterClient(cluster.addresses.join(","));
+  await operator.ask("TransferLeadership", { to: `server-${upgraded}` });
+  assert.equal(await cluster.leader(), upgraded);
+  await appendEverywhere(cluster, release, "new");
+});
+
+test("a leader of 0.3.0 creates the topic for a forwarded append that has a priority", async (t) => {
+  const folder = makeFolder(t);
+  const { main } = installRelease(folder, "0.3.0");
+  await using cluster = await ClusterProcesses.start({ folder, main });
+  const upgraded = await followerOf(cluster);
+  await upgrade(cluster, upgraded);
+  assert.notEqual(await cluster.leader(), upgraded);
+  const query = "topic=jobs&create=true&assumes_priorities=false";
+  const response = await fetch(`http://${cluster.addresses[upgraded]}/v1/records?${query}`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(JOB),
+  });
+  assert.equal(response.status, 200, await response.text());
+});
