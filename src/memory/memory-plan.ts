@@ -151,6 +151,8 @@ const COUNTS = {
    * partition being copied needs about 6 MiB.
    */
   mirrorPartitions: [6, 16, 16, 16],
+  /** How many entries with large records are read from the disk concurrently. */
+  largeEntryReads: [1, 2, 2, 2],
   /** The maximum number of background threads. Few jobs run concurrently, so more threads would be idle. */
   poolThreads: [1, 2, 4, 4],
   /** The number of schema threads. Anonymous clients may use all threads but one, so there must be at least two. */

@@ -4,10 +4,12 @@ import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { Readable } from "node:stream";
 import { test } from "node:test";
-import { encodeBatch, limits } from "../../src/base/index.ts";
+import { encodeBatch, limits, systemClock } from "../../src/base/index.ts";
+import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { OpenCall } from "../../src/protocols/grpc/open-call.ts";
 import { Holding, processMeter } from "../../src/server/service/index.ts";
+import { largeTurnMs } from "../../src/server/service/limits.ts";
 import { startServer } from "../support/server.ts";
 import { until } from "../support/until.ts";
 
@@ -97,6 +99,29 @@ test("large requests", async (t) => {
     request.resume().write(message);
     await once(request, "end");
     assert.equal(endLarge.mock.callCount(), 1);
+  });
+
+  await t.test("end the turn of a worker's response once it is sent", async (t) => {
+    // Without their timers, turns that were not ended would block the worker.
+    const after = systemClock.after.bind(systemClock);
+    t.mock.method(systemClock, "after", (ms: number, callback: () => void) =>
+      ms === largeTurnMs ? () => undefined : after(ms, callback),
+    );
+    const wait = t.mock.method(largeRequests, "wait");
+    const overHttp = connectOverHttp(`http://${rpcAddress}`).topic("large");
+    const { next } = await topic.offsets();
+    for (const [group, each] of [
+      ["grpc", topic],
+      ["http", overHttp],
+    ] as const) {
+      const values: string[] = [];
+      await each
+        .consumer(group, { follow: false })
+        .run((record) => void values.push(Buffer.from(record.value ?? []).toString()));
+      assert.ok(values.length === next && values.every((found) => found === value));
+    }
+    assert.ok(wait.mock.callCount() > 2);
+    (await largeRequests.wait("", Number.MAX_SAFE_INTEGER)).end();
   });
 
   await t.test("leave no chunks in grpc-js", () => {

@@ -12,7 +12,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "cluster/gossip": ["base"],
   "cluster/replica": ["base", "memory", "threads", "storage/log", "cluster/raft"],
   "cluster/membership": ["base", "cluster/gossip"],
-  "cluster/transport": ["base", "threads", "cluster/raft", "cluster/gossip"],
+  "cluster/transport": ["base", "memory", "threads", "cluster/raft", "cluster/gossip"],
   "api/methods": ["base"],
   "api/codecs": ["base", "api/methods"],
   "server/auth": ["base", "memory", "threads"],

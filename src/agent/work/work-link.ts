@@ -36,8 +36,15 @@ import type {
   WorkRequest,
   WorkResponse,
 } from "#base";
-import { isPoll, workBudget, workCallerOf } from "#server/service";
-import type { WorkControl } from "#server/service";
+import {
+  isLargeRequest,
+  isPoll,
+  processMeter,
+  recordBytesOf,
+  workBudget,
+  workCallerOf,
+} from "#server/service";
+import type { LargeTurn, WorkControl } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -134,10 +141,10 @@ export class WorkSender {
   }
 
   #fetch(leader: WorkLeader, reply: Buffer, sender: Sender): Promise<Buffer> {
-    return this.#chunkSlots.run(async () => {
-      const ticket = reply.readUInt32LE(1);
-      const length = reply.readUInt32LE(5);
-      const chunks: Buffer[] = [];
+    const ticket = reply.readUInt32LE(1);
+    const length = reply.readUInt32LE(5);
+    const download = async (): Promise<Buffer> => {
+      const response = Buffer.alloc(length);
       for (let at = 0; at < length; at += limits.forwardedWorkChunkBytes) {
         const asked = Buffer.alloc(8);
         asked.writeUInt32LE(ticket, 0);
@@ -147,10 +154,14 @@ export class WorkSender {
         const chunk = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
           throw new ProglogError("UNAVAILABLE", ProglogError.from(caught).message);
         });
-        chunks.push(chunk);
+        chunk.copy(response, at);
       }
-      return Buffer.concat(chunks);
-    }, sender);
+      return response;
+    };
+    const inSlot = (): Promise<Buffer> => this.#chunkSlots.run(download, sender);
+    return isLargeRequest(length)
+      ? processMeter().largeRequests.load(sender, length, inSlot)
+      : inSlot();
   }
 
   async #call(leader: WorkLeader, method: "work" | "workPiece", payload: Buffer): Promise<Buffer> {
@@ -167,6 +178,7 @@ export class WorkSender {
 
 interface KeptResponse {
   readonly bytes: Buffer;
+  readonly turn: LargeTurn | undefined;
   readonly cancelExpiry: () => void;
 }
 
@@ -208,22 +220,28 @@ export class WorkReceiver {
     const request = decodeWorkRequest(message, workBudget());
     const caller = workCallerOf(sender, undefined, isPoll(request) ? request.waitMs : undefined);
     const response = await this.#local.work(Object.assign(request, { waitMs: 0 }), caller);
+    const recordBytes = recordBytesOf(response);
+    const turn = isLargeRequest(recordBytes)
+      ? await processMeter().largeRequests.wait(sender, recordBytes)
+      : undefined;
     const bytes = encodeWorkResponse(response);
     if (bytes.length <= limits.forwardedWorkCallBytes) {
+      turn?.end();
       return Buffer.concat([Buffer.of(WHOLE), bytes]);
     }
     const reply = Buffer.alloc(9, CHUNKED);
-    reply.writeUInt32LE(this.#keep(from, bytes), 1);
+    reply.writeUInt32LE(this.#keep(from, bytes, turn), 1);
     reply.writeUInt32LE(bytes.length, 5);
     return reply;
   }
 
-  #keep(from: number, bytes: Buffer): number {
+  #keep(from: number, bytes: Buffer, turn: LargeTurn | undefined): number {
     const ticket = (this.#ticket = (this.#ticket + 1) >>> 0);
     const responses = this.#kept.get(from) ?? new Map<number, KeptResponse>();
     let keptBytes = bytes.length;
     for (const response of responses.values()) keptBytes += response.bytes.length;
     if (keptBytes > limits.forwardedWorkKeptBytesMax) {
+      turn?.end();
       throw limitError(
         "read_memory",
         "too many large records are waiting to be sent to this server: retry the call, or connect directly to the leader",
@@ -232,7 +250,7 @@ export class WorkReceiver {
     const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>
       this.#drop(from, ticket),
     );
-    this.#kept.set(from, responses.set(ticket, { bytes, cancelExpiry }));
+    this.#kept.set(from, responses.set(ticket, { bytes, turn, cancelExpiry }));
     // A follower has at most `forwardedWorkCallsMax` calls in flight. If the leader is buffering more responses than
     // that for it, the follower must have given up on the oldest call, so discard that response.
     const [oldest = ticket] = responses.keys();
@@ -257,7 +275,9 @@ export class WorkReceiver {
 
   #drop(from: number, ticket: number): void {
     const responses = this.#kept.get(from);
-    responses?.get(ticket)?.cancelExpiry();
+    const response = responses?.get(ticket);
+    response?.cancelExpiry();
+    response?.turn?.end();
     responses?.delete(ticket);
     if (responses?.size === 0) this.#kept.delete(from);
   }

@@ -226,17 +226,17 @@ function rejectLoneSurrogates(text: string, field: string): void {
 
 /**
  * Formats a record as one line of JSON, without a trailing newline. If `source` is given, the JSON includes the fields
- * `topic` and `partition`.
+ * `topic` and `partition`. If `valueField` is given, it is written instead of the value and its name.
  */
 export function recordToJson(
   record: DecodedRecord,
   source?: TopicPartition,
-  escapedBytesMax: number = Infinity,
+  valueField?: string,
 ): string {
   const { offset, timestampMs, key, value, headers } = record;
   let json = startOfJson(offset, timestampMs, source);
   if (key !== null) json += `,${bytesToJson("key", key)}`;
-  json += `,${bytesToJson("value", value, escapedBytesMax)}`;
+  json += `,${valueField ?? bytesToJson("value", value)}`;
   if (headers.length > 0) json += `,"headers":[${headers.map(headerToJson).join()}]`;
   return `${json}}`;
 }
@@ -258,11 +258,9 @@ function headerToJson({ key, value }: RecordHeader): string {
   return `{"key":${JSON.stringify(key)},${bytesToJson("value", value)}}`;
 }
 
-/** Above `escapedBytesMax`, text is written as base64 too, because escaping it would block the event loop. */
-function bytesToJson(name: string, bytes: Uint8Array | null, escapedBytesMax = Infinity): string {
+function bytesToJson(name: string, bytes: Uint8Array | null): string {
   if (bytes === null) return `"${name}":null`;
-  const isBinary = bytes.length > escapedBytesMax || !isUtf8(bytes);
-  if (isBinary) return `"${name}_base64":"${encodeBase64(bytes)}"`;
+  if (!isUtf8(bytes)) return `"${name}_base64":"${encodeBase64(bytes)}"`;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
   return `"${name}":${JSON.stringify(text)}`;
 }

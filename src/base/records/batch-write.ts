@@ -1,7 +1,8 @@
 import { assert } from "../assert.ts";
 import { invalid, ProglogError } from "../errors.ts";
+import { freeBuffer } from "../free-buffer.ts";
 import { describeType, describeValue } from "../input/describe-value.ts";
-import { batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
+import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { putUtf8, utf8Length } from "../utf8.ts";
 import type { RecordInput } from "../field-types.ts";
 import type { ProducerStamp } from "./append.ts";
@@ -123,7 +124,10 @@ export class BatchBuilder {
     // cost of building the batch.
     const isFull = this.#at === this.#bytes.length;
     const batch = isFull ? this.#bytes : this.#bytes.slice(0, this.#at);
-    if (isFull) this.#bytes = NO_BYTES;
+    // The buffer of a large record is rarely needed again, and the next copy of the batch can reuse its memory.
+    const isLarge = this.#at > batchBytesMax;
+    if (isLarge && !isFull) freeBuffer(this.#bytes.buffer);
+    if (isFull || isLarge) this.#bytes = NO_BYTES;
     this.reset();
     return batch;
   }

@@ -151,3 +151,7 @@ export const peerConnectionsMax: number = 4 * raftMembersMax;
 /** The maximum size of a filter's regular expression, in characters and in compiled instructions. */
 export const gossipExpressionCharsMax = 256;
 export const gossipExpressionStepsMax = 2_048;
+/** Near the memory limit, garbage is collected before a larger frame is received. Only large records need one. */
+export const smallFrameBytesMax: number = 4 * MiB;
+/** The memory to make room for before a large frame is received: the frame, and the entry that is written from it. */
+export const largeFrameCopies = 2;

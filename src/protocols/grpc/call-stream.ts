@@ -1,6 +1,7 @@
+import { onAbort } from "#base";
 import type { ProglogError } from "#base";
 import { failureOf, isLargeRequest } from "#server/service";
-import type { Holding } from "#server/service";
+import type { Holding, LargeTurn } from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf, UnaryCall } from "./calls.ts";
 import { openCallOf } from "./open-call.ts";
@@ -12,7 +13,7 @@ export interface RequestScope {
   /** Aborted when the call or the stream has ended. */
   readonly signal: () => AbortSignal;
   /** Charges memory until the response has been sent. */
-  readonly holding: Pick<Holding, "hold" | "holdResponse"> | undefined;
+  readonly holding: Pick<Holding, "hold" | "holdResponse" | "endLarge" | "keepTurn"> | undefined;
 }
 
 export interface CallStreamOptions {
@@ -66,6 +67,9 @@ export class CallStream {
     const open = openCallOf(call);
     let heldBytes = 0;
     let responseBytes = 0;
+    let hasRequestTurn = isLargeRequest(request.length);
+    let responseTurn: LargeTurn | undefined;
+    let forgetCancel: (() => void) | undefined;
     const holding = {
       hold: (bytes: number): void => {
         heldBytes += bytes;
@@ -74,6 +78,15 @@ export class CallStream {
       holdResponse: (bytes: number): void => {
         responseBytes += bytes;
         open?.holdResponse(bytes);
+      },
+      endLarge: (): void => {
+        if (hasRequestTurn) open?.endLarge();
+        hasRequestTurn = false;
+      },
+      keepTurn: (turn: LargeTurn): void => {
+        responseTurn = turn;
+        // grpc-js does not call the callback of a write after the call has been cancelled.
+        forgetCancel = onAbort(this.#signal(), () => turn.end());
       },
     };
     this.#isResponding = true;
@@ -87,7 +100,9 @@ export class CallStream {
     } catch (caught) {
       this.#ending = { error: failureOf(caught) };
     }
-    if (isLargeRequest(request.length)) open?.endLarge();
+    holding.endLarge();
+    responseTurn?.end();
+    forgetCancel?.();
     open?.hold(-heldBytes);
     open?.holdResponse(-responseBytes);
     this.#isResponding = false;

@@ -1,6 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeTopicRequest, encodeConsumeTopicResponse } from "#api/codecs";
-import { BATCHES, findPartitions, WholeTopicStream } from "#server/service";
+import { BATCHES, findPartitions, handOverLarge, WholeTopicStream } from "#server/service";
 import type { Tails, TopicSink } from "#server/service";
 import { signalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -112,6 +112,6 @@ class GatheringSink extends CallSink implements TopicSink {
     this.#parts = [];
     this.#bytes = 0;
     this.#sentCount = this.#count;
-    this.#isFull = !this.send(message);
+    this.#isFull = !this.send(handOverLarge(message));
   }
 }

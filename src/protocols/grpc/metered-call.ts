@@ -1,8 +1,16 @@
 import { Metadata, status as grpcStatus } from "@grpc/grpc-js";
 import { CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS, toServiceError } from "#api/codecs";
 import { RECORD_METHOD_NAMES } from "#api/methods";
-import { ProglogError, THROTTLE_HEADER, THROTTLED_REASON, throttleNotice, withFields } from "#base";
-import { QuotaTurn } from "#server/service";
+import {
+  freeBuffer,
+  handedOverIn,
+  ProglogError,
+  THROTTLE_HEADER,
+  THROTTLED_REASON,
+  throttleNotice,
+  withFields,
+} from "#base";
+import { isLargeRequest, QuotaTurn } from "#server/service";
 import type { ClientSession, ClientTable, QuotaKey } from "#server/service";
 import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
@@ -118,6 +126,8 @@ class MeteredCall extends InterceptedCall {
   override sendMessage(message: Buffer, callback: () => void): void {
     this.#client.count(0, 0, message.length);
     super.sendMessage(message, callback);
+    // grpc-js has copied the message, but keeps the original too until the copy is sent. The meter counts only one.
+    if (isLargeRequest(message.length)) handedOverIn([message]).forEach(freeBuffer);
   }
 
   override sendStatus(status: Status): void {

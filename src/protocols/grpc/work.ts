@@ -8,7 +8,7 @@ import {
   encodeScheduleResponse,
   encodeWorkResponse,
 } from "#api/codecs";
-import { workBudget } from "#server/service";
+import { handOverLarge, workBudget } from "#server/service";
 import type { WorkCalls } from "#server/service";
 import { held } from "./call-stream.ts";
 import type { RequestScope } from "./call-stream.ts";
@@ -22,7 +22,7 @@ export function handleWork(work: WorkCalls, request: Buffer, scope: RequestScope
     signal: scope.signal,
     holding: scope.holding,
     responseSlots: open?.connection.responseSlots,
-    encode: (response) => held(scope, encodeWorkResponse(response)),
+    encode: (response) => held(scope, handOverLarge(encodeWorkResponse(response))),
   });
 }
 

@@ -41,3 +41,5 @@ export const settingsWarnedMax = 100;
  * request to have a key and two headers.
  */
 export const workMarksMax = 250_000;
+/** How much of a large value is converted to base64 at a time. A multiple of 3, so that only the end has padding. */
+export const base64StepBytes: number = 48 * 1024;

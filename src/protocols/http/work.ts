@@ -2,6 +2,7 @@
 import {
   asWholeNumber,
   delayedOutput,
+  encodeBase64,
   parseChecked,
   readRecord,
   recordToJson,
@@ -9,7 +10,7 @@ import {
   WORK_LIST_LIMITS,
 } from "#api/codecs";
 import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "#base";
-import type { ConsumerStart, WorkOutput, WorkRequest } from "#base";
+import type { ConsumerStart, WorkOutput, WorkRequest, WorkResponse } from "#base";
 import { fieldsOf, toJson } from "#api/methods";
 import type { Field, JsonWriters } from "#api/methods";
 import { BodyReader } from "./body-reader.ts";
@@ -46,11 +47,8 @@ const RULES: BodyRules = {
   },
 };
 
-const WRITERS: JsonWriters = {
-  "Lease.records": (record) => recordToJson(record, undefined, baseLimits.workRecordsBytesMax),
-  "WorkResponse.refused": ({ lease, error }) =>
-    JSON.stringify(Object.assign({ lease }, errorBody(error))),
-};
+/** Marks the place of a large value in a response. JSON text cannot contain this character. */
+const LARGE_VALUE = "\0";
 
 /** `POST /v1/work?topic=&group=` → `{"leases":[…],"refused":[…],"lag_records":0}`, with any content type. */
 export async function work(context: GatewayContext, exchange: HttpExchange): Promise<void> {
@@ -71,9 +69,51 @@ export async function work(context: GatewayContext, exchange: HttpExchange): Pro
     signal: () => exchange.signal,
     holding: exchange.open,
     responseSlots: exchange.open.responseSlots,
-    encode: (response) =>
-      exchange.respond(200, JSON_TYPE, `${toJson("WorkResponse", response, WRITERS)}\n`),
+    encode: (response) => exchange.respond(200, JSON_TYPE, encodeResponse(response)),
   });
+}
+
+/**
+ * A large value is written as base64, because escaping it would block the event loop. It goes directly into a buffer,
+ * because a string would be copied twice more before it is sent.
+ */
+function encodeResponse(response: WorkResponse): string | Buffer {
+  const values: Uint8Array[] = [];
+  const writers: JsonWriters = {
+    "Lease.records": (record) => {
+      const { value } = record;
+      if (value === null || value.length <= baseLimits.workRecordsBytesMax) {
+        return recordToJson(record);
+      }
+      values.push(value);
+      return recordToJson(record, undefined, `"value_base64":"${LARGE_VALUE}"`);
+    },
+    "WorkResponse.refused": ({ lease, error }) =>
+      JSON.stringify(Object.assign({ lease }, errorBody(error))),
+  };
+  const json = `${toJson("WorkResponse", response, writers)}\n`;
+  return values.length === 0 ? json : withBase64(json.split(LARGE_VALUE), values);
+}
+
+/** Joins `texts`, with the base64 of one value between each two of them. */
+function withBase64(texts: readonly string[], values: readonly Uint8Array[]): Buffer {
+  let length = 0;
+  for (const text of texts) length += Buffer.byteLength(text);
+  for (const value of values) length += 4 * Math.ceil(value.length / 3);
+  const bytes = Buffer.alloc(length);
+  let at = 0;
+  for (const [index, text] of texts.entries()) {
+    at += bytes.write(text, at);
+    const value = values[index] ?? new Uint8Array();
+    for (let from = 0; from < value.length; from += limits.base64StepBytes) {
+      at += bytes.write(
+        encodeBase64(value.subarray(from, from + limits.base64StepBytes)),
+        at,
+        "latin1",
+      );
+    }
+  }
+  return bytes;
 }
 
 function readRequest(query: Query, json: unknown): WorkRequest {

@@ -17,6 +17,7 @@ import { cursorIn } from "#storage/compression";
 import type { CallAccess } from "./access/call-access.ts";
 import type { ClientSession } from "./clients/client-session.ts";
 import * as baseLimits from "../../base/limits.ts";
+import { handOverLarge } from "./memory/large-requests.ts";
 import { readQueueOf } from "./read-queue.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
@@ -184,5 +185,5 @@ export async function consume(
   const view = tails.viewFor(request.decode, access, reader.sender);
   const response = await readRecord(view, request.offset, signal, encodeConsumeResponseAt, reader);
   reader.client?.consumed(view.log.topic, response.length);
-  return response;
+  return handOverLarge(response);
 }

@@ -76,7 +76,8 @@ export {
   inFlightAppendsOf,
   type WaitingAppend,
 } from "./memory/in-flight-appends.ts";
-export { isLargeRequest } from "./memory/large-requests.ts";
+export { handOverLarge, isLargeRequest } from "./memory/large-requests.ts";
+export type { LargeTurn } from "./memory/large-requests.ts";
 export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { epochEnd, type EpochLookup, logStart, UNKNOWN_EPOCH } from "./leader-epochs.ts";
@@ -120,6 +121,6 @@ export {
   partitionsFrom,
   topicDeleted,
 } from "./whole-topic.ts";
-export { isPoll, workBudget, WorkCalls } from "./work-calls.ts";
+export { isPoll, recordBytesOf, workBudget, WorkCalls } from "./work-calls.ts";
 export { readQueueOf } from "./read-queue.ts";
 export { type ClientSoftware, type KafkaClientTraits, WORKAROUNDS } from "./workarounds.ts";

@@ -39,6 +39,7 @@ import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
+import { isLargeRequest } from "./memory/large-requests.ts";
 import type { ResponseSlots } from "./memory/response-slots.ts";
 import { processMeter } from "./memory/meter.ts";
 import type { Holding, Meter } from "./memory/meter.ts";
@@ -62,7 +63,7 @@ export interface WorkCall<T> {
   readonly client?: ClientSession | undefined;
   /** Aborted when the client has disconnected. */
   readonly signal: () => AbortSignal;
-  readonly holding: Pick<Holding, "hold"> | undefined;
+  readonly holding: Pick<Holding, "hold" | "endLarge" | "keepTurn"> | undefined;
   readonly responseSlots: ResponseSlots | undefined;
   /** Encodes the response, and charges its size to the connection's memory account. */
   readonly encode: (response: WorkResponse) => T;
@@ -261,7 +262,15 @@ export class WorkCalls {
     };
     const bytes = recordBytesOf(response);
     if (responseSlots === undefined || bytes <= limits.responseBytesMin) return make();
-    this.#checkMemory(bytes, senderOf(call.client, access));
+    const sender = senderOf(call.client, access);
+    const isLarge = isLargeRequest(bytes);
+    if (isLarge && holding !== undefined) {
+      // The call's request may have a turn too, for which its response must not wait.
+      holding.endLarge();
+      holding.keepTurn(await this.#meter.largeRequests.wait(sender, bytes, signal()));
+    }
+    // The turn of a large response covers its temporary copies.
+    this.#checkMemory(isLarge ? bytes : 2 * bytes, sender);
     // Charge the leased records to the call, because they occupy memory while the response waits for a slot.
     holding?.hold(bytes);
     return responseSlots.run(signal, () => {
@@ -280,7 +289,7 @@ export class WorkCalls {
   #checkMemory(bytes: number, sender: Sender): void {
     const nowMs = this.#clock.monotonic();
     const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workResponsePatienceMs;
-    if (2 * bytes > this.#meter.free && !isOverdue) {
+    if (bytes > this.#meter.free && !isOverdue) {
       const message =
         "the server does not have enough memory for the leased records: retry the call";
       throw reported(this.#observer, limitError("read_memory", message), sender);
@@ -371,7 +380,8 @@ function objectBytesOf({ results }: WorkRequest): number {
   return count * OBJECT_BYTES;
 }
 
-function recordBytesOf({ leases }: WorkResponse): number {
+/** Estimates the memory of the leased records. */
+export function recordBytesOf({ leases }: WorkResponse): number {
   let bytes = 0;
   for (const { records } of leases) {
     for (const { key, value, headers } of records) {

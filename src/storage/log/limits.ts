@@ -236,11 +236,8 @@ export const segmentsAheadMax = 12;
 export const searchAheadSegmentBytesMax: number = 1 * MiB;
 /** Reads up to this size use a separate I/O queue, so that they do not wait behind bulk reads of the same topic. */
 export const lookupBytesMax: number = 128 * KiB;
-/**
- * The maximum number of large entries that a process loads concurrently, to bound memory use. This cannot be enforced
- * when a read begins, because the sizes of its entries are not known yet.
- */
-export const largeEntryReadsMax = 2;
+/** The memory to make room for before a large entry is read: the entry, and the copy that most readers make. */
+export const largeEntryCopies = 2;
 /** Bytes per read when a whole segment is scanned. */
 export const scanChunkBytes: number = 1 * MiB;
 /** When entries are copied out of a log, how many bytes are read or decoded before yielding to the event loop. */

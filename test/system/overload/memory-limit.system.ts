@@ -3,10 +3,15 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { decodeBatch } from "../../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../../src/clients/browser/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
+import type { Topic } from "../../../src/clients/node/index.ts";
+import { FETCH } from "../../../src/protocols/kafka/messages/index.ts";
 import { sortedPacksIn } from "../../fixtures/level-7.ts";
 import { packed } from "../../support/compressed.ts";
+import { KafkaClient } from "../../support/kafka-client.ts";
 import { makeFolder } from "../../support/program.ts";
 import { until } from "../../support/until.ts";
 import { AgentProcess, anonymousMiB, proglog } from "../support/agent.ts";
@@ -99,6 +104,142 @@ test("eight clients append records of 15 MiB over gRPC and HTTP within 256 MiB",
   assert.equal((await client.topic("large").offsets()).next, 16);
   assert.doesNotMatch(server.stderr, /connection.cut/);
 });
+
+const LARGE = { value: "x".repeat(15 * MiB), topics: 4, records: 2, clients: 8 };
+const LARGE_OPTIONS = { recordBytesMax: 16 * MiB };
+
+/**
+ * Starts servers whose topics have records of 15 MiB. Each way of using them is a subtest with eight clients, which
+ * connect to the followers if there are any.
+ */
+async function useLargeRecords(
+  t: TestContext,
+  count: number,
+  ways: readonly LargeWay[],
+): Promise<void> {
+  await using cluster = await ClusterProcesses.start({
+    folder: makeFolder(t),
+    count,
+    hasKafka: true,
+    flags: [LIMIT],
+  });
+  const leader = await cluster.leader();
+  await using client = connect(cluster.addresses.join(","), {
+    ...LARGE_OPTIONS,
+    timeoutMs: 120_000,
+  });
+  for (const at of range(LARGE.topics)) {
+    await client.createTopic(`large-${at}`, {
+      settings: { "max.message.bytes": String(16 * MiB) },
+    });
+    for (const _ of range(LARGE.records)) {
+      await client.topic(`large-${at}`).produce({ value: LARGE.value });
+    }
+  }
+  const servers = range(count).map((at) => cluster.server(at));
+  for (const way of ways) {
+    await t.test(way, async (t) => {
+      let peakMiB = 0;
+      using _sampling = setInterval(
+        () => (peakMiB = Math.max(peakMiB, ...servers.map(anonymousMiB))),
+        20,
+      );
+      const uses = range(LARGE.clients).map(async (at) => {
+        const address = cluster.addresses[(leader + 1 + (at % 2)) % count] ?? "";
+        await using overGrpc = connect(`ipv4:${address}`, { ...LARGE_OPTIONS, timeoutMs: 120_000 });
+        const name = `large-${at % LARGE.topics}`;
+        const sizes = await LARGE_WAYS[way]({
+          grpc: overGrpc.topic(name),
+          http: connectOverHttp(`http://${address}`, LARGE_OPTIONS).topic(name),
+          kafkaAddress: cluster.kafkaAddresses.split(",")[leader] ?? "",
+          name,
+          group: `group-${at}`,
+        });
+        assert.deepEqual(
+          sizes,
+          range(LARGE.records).map(() => LARGE.value.length),
+        );
+      });
+      await Promise.all(uses);
+      t.diagnostic(`peak: ${peakMiB.toFixed(0)} MiB`);
+      assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
+      for (const { stderr } of servers) assert.doesNotMatch(stderr, /connection.cut/);
+    });
+  }
+}
+
+interface LargeUser {
+  readonly grpc: Topic;
+  readonly http: ReturnType<ReturnType<typeof connectOverHttp>["topic"]>;
+  readonly kafkaAddress: string;
+  readonly name: string;
+  readonly group: string;
+}
+
+type Valued = { readonly value: Uint8Array | null } | undefined;
+
+async function sizesOf(records: AsyncIterable<Valued>): Promise<unknown[]> {
+  const sizes: unknown[] = [];
+  for await (const record of records) sizes.push(record?.value?.length);
+  return sizes;
+}
+
+async function* each(read: (offset: number) => Promise<Valued>): AsyncGenerator<Valued> {
+  for (const offset of range(LARGE.records)) yield await read(offset);
+}
+
+async function work(topic: LargeUser["grpc" | "http"], group: string): Promise<unknown[]> {
+  const sizes: unknown[] = [];
+  const handle = (record: Valued): void => {
+    sizes.push(record?.value?.length);
+  };
+  await topic.consumer(group, { follow: false }).run(handle, { concurrency: 1 });
+  return sizes;
+}
+
+type LargeWay = keyof typeof LARGE_WAYS;
+
+/** Each function returns the sizes of the values that it has transferred. */
+const LARGE_WAYS = {
+  "gRPC workers": ({ grpc, group }) => work(grpc, group),
+  "HTTP workers": ({ http, group }) => work(http, `http-${group}`),
+  "job lookups": ({ grpc, group }) =>
+    sizesOf(
+      each(async (offset) => (await grpc.jobState(group, { offset }, { record: true })).record),
+    ),
+  "gRPC streams": ({ grpc }) => sizesOf(grpc.records({ limit: LARGE.records })),
+  "gRPC reads": ({ grpc }) => sizesOf(each((offset) => grpc.read(offset))),
+  "HTTP reads": ({ http }) => sizesOf(http.records({ limit: LARGE.records })),
+  "Kafka fetches": async ({ kafkaAddress, name: topic }) => {
+    using client = await KafkaClient.open(kafkaAddress);
+    const fetchOne = async (fetchOffset: number): Promise<Valued> => {
+      const partitions = [{ partition: 0, fetchOffset, partitionMaxBytes: MiB }];
+      const { responses } = await client.ask(FETCH, 12, {
+        maxBytes: MiB,
+        topics: [{ topic, partitions }],
+      });
+      return decodeBatch(responses[0]?.partitions[0]?.records ?? assert.fail())[0];
+    };
+    return await sizesOf(each(fetchOne));
+  },
+  appends: ({ grpc }) =>
+    sizesOf(
+      each(async () => {
+        const value = Buffer.from(LARGE.value);
+        await grpc.produce({ value });
+        return { value };
+      }),
+    ),
+} satisfies Record<string, (user: LargeUser) => Promise<unknown[]>>;
+
+test("eight clients read records of 15 MiB within 256 MiB", (t) =>
+  useLargeRecords(t, 1, ["gRPC streams", "gRPC reads", "HTTP reads", "Kafka fetches"]));
+
+test("eight groups process records of 15 MiB within 256 MiB", (t) =>
+  useLargeRecords(t, 1, ["gRPC workers", "job lookups", "HTTP workers"]));
+
+test("eight clients use records of 15 MiB through followers within 256 MiB", (t) =>
+  useLargeRecords(t, 3, ["gRPC workers", "gRPC streams", "appends"]));
 
 test("records that decompress to 2.5 MiB are appended, sorted, evicted and read within 256 MiB", async (t) => {
   const folder = makeFolder(t);

@@ -4,6 +4,8 @@
  */
 import { crc32 as zlibCrc32 } from "node:zlib";
 import { crc32Concat, getU32, ProglogError, putU32, withFolding } from "#base";
+import { collectBefore } from "#memory";
+import * as limits from "../limits.ts";
 
 const crc32 = withFolding(zlibCrc32);
 
@@ -134,7 +136,9 @@ export class PeerFrameReader {
         this.#head[this.#headBytes++] = chunk[at++] as number;
       }
       if (this.#headBytes < FRAME_HEAD_BYTES) return at;
-      this.#frame = Buffer.allocUnsafeSlow(this.#total(getU32(this.#head, 0)));
+      const total = this.#total(getU32(this.#head, 0));
+      if (total > limits.smallFrameBytesMax) collectBefore(limits.largeFrameCopies * total);
+      this.#frame = Buffer.allocUnsafeSlow(total);
       this.#frame.set(this.#head);
       this.#frameBytes = FRAME_HEAD_BYTES;
     }

@@ -274,9 +274,11 @@ export class Leadership {
     if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
       const kept = this.#withoutErased(errors);
-      const batches = round.attachments.batches(wallMs);
-      this.#appending = command;
-      const appended = await log.append(record, kept.map(recordOfError), batches);
+      const appended = await deps.meter.largeRequests.committing(round.attachments.bytes, () => {
+        const batches = round.attachments.batches(wallMs);
+        this.#appending = command;
+        return log.append(record, kept.map(recordOfError), batches);
+      });
       if (this.#extension !== undefined) await this.#extension;
       this.#appending = this.#extension = undefined;
       this.groups.dying.clear();

@@ -11,7 +11,7 @@ import {
 import type { Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import { isUnreadable } from "#storage/compression";
-import { isOutdated } from "#server/service";
+import { isLargeRequest, isOutdated } from "#server/service";
 import type { Account, PartitionReader } from "#server/service";
 import { chunksOf } from "./chunk.ts";
 import type { Chunk, OpenedBatch } from "./chunk.ts";
@@ -28,6 +28,9 @@ interface Shelf {
   readonly erasures: number;
   readonly chunks: Chunk[];
 }
+
+/** How a batch that must wait for memory is stored. */
+type Large = "plain" | "compressed";
 
 /**
  * An LRU cache of the records that groups are processing, shared by all groups. An erasure or a compaction pass evicts
@@ -98,18 +101,19 @@ export class RecordCache {
       largeLock: new Semaphore(1),
     };
     this.#groupSlots.set(group, own);
-    const small = (): Promise<"large" | "done"> =>
+    const small = (): Promise<Large | undefined> =>
       this.#reads.run(() => this.#loadSmall(log, offset, readBytes, sender), sender);
-    if ((await withFetches(() => own.reads.run(small), sender)) === "done") return;
+    const kind = await withFetches(() => own.reads.run(small), sender);
+    if (kind === undefined) return;
     const large = (): Promise<void> =>
-      this.#largeLock.run(() => this.#loadLarge(log, offset, sender), sender);
+      this.#largeLock.run(() => this.#loadLarge(log, offset, sender, kind), sender);
     // Acquire the group's lock first, and fetch from the archive afterwards. A fetched batch is cached only briefly. In
     // the opposite order, the batch could be evicted while this read is still waiting for the lock.
     await own.largeLock.run(() => withFetches(large, sender));
   }
 
   /**
-   * Loads small batches into the cache. Returns "large" if the first batch decompresses to more than the limit. The
+   * Loads batches into the cache, unless the first one must wait for memory. In that case, returns the reason. The
    * caller then queues for `#loadLarge` without holding a read slot or memory, so it does not block small reads.
    */
   async #loadSmall(
@@ -117,28 +121,50 @@ export class RecordCache {
     offset: number,
     readBytes: number,
     sender: Sharer,
-  ): Promise<"large" | "done"> {
-    if (!this.#lacks(log, offset)) return "done";
+  ): Promise<Large | undefined> {
+    if (!this.#lacks(log, offset)) return undefined;
     const { erasures } = log;
     const batches = await readFrom(log, offset, readBytes);
-    const opened = await this.#openSmall(batches, readBytes, sender);
-    if (opened.length === 0) return "large";
-    const chunks = await this.#parse(log, opened, offset);
-    if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
-    return "done";
+    const [first] = batches;
+    const turn = isLargeRequest(first.length)
+      ? this.#deps.meter.largeRequests.enter(sender, first.length)
+      : undefined;
+    try {
+      if (turn?.isWaiting === true) return isCompressed(first) ? "compressed" : "plain";
+      const opened = await this.#openSmall(batches, readBytes, sender);
+      if (opened.length === 0) return "compressed";
+      const chunks = await this.#parse(log, opened, offset);
+      if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
+      return undefined;
+    } finally {
+      turn?.end();
+    }
   }
 
-  async #loadLarge(log: PartitionReader, offset: number, sender: Sharer): Promise<void> {
-    const { meter, clock, inflate } = this.#deps;
-    const bytes = meter.largeBatchBytes;
+  async #loadLarge(
+    log: PartitionReader,
+    offset: number,
+    sender: Sharer,
+    kind: Large,
+  ): Promise<void> {
+    const { meter, clock } = this.#deps;
+    // Decompression needs memory beyond what a turn covers.
+    const bytes = kind === "compressed" ? meter.largeBatchBytes : -Infinity;
     const untilMs = clock.monotonic() + serviceLimits.largeBatchPatienceMs;
     while (meter.free < bytes && clock.monotonic() < untilMs && this.#lacks(log, offset)) {
       await sleep(clock, serviceLimits.largeBatchCheckMs);
     }
     if (!this.#lacks(log, offset)) return;
+    const load = (): Promise<void> => this.#loadBatch(log, offset, sender);
+    await meter.largeRequests.load(sender, baseLimits.largeBatchBytesMax, load);
+  }
+
+  async #loadBatch(log: PartitionReader, offset: number, sender: Sharer): Promise<void> {
+    if (!this.#lacks(log, offset)) return;
+    const { meter, inflate } = this.#deps;
     const { erasures } = log;
     const [batch] = await readFrom(log, offset, 1);
-    const chunks = await meter.during(bytes, async () => {
+    const chunks = await meter.during(isCompressed(batch) ? meter.largeBatchBytes : 0, async () => {
       // The batch may no longer be compressed, because compaction or an erasure may have rewritten it since the first
       // read.
       const inflated = isCompressed(batch)

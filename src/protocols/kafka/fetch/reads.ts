@@ -227,13 +227,13 @@ export class FetchReads {
         return;
       }
       if (pacer.isDue()) await pacer.pause();
-      const batches = this.#next(read, this.#bytes === 0 ? Infinity : endMs, beforeDiskRead);
-      const missingBytes = this.#add(read, batches instanceof Promise ? await batches : batches);
+      const added = this.#addNext(read, this.#bytes === 0 ? Infinity : endMs, beforeDiskRead);
+      const missingBytes = added instanceof Promise ? await added : added;
       if (missingBytes === 0) continue;
       // A request must not keep records in memory while it waits for an allocation. So discard the batch, wait, and
       // read it again.
       await this.#memory.waitToRespond(missingBytes);
-      this.#add(read, await this.#next(read, Infinity));
+      await this.#addNext(read, Infinity);
     }
   }
 
@@ -269,12 +269,16 @@ export class FetchReads {
     return end;
   }
 
-  #next(
+  /** Reads batches and passes them to `#add`. A variable in `advance` would keep them in memory while it waits. */
+  #addNext(
     read: PartitionRead,
     diskEndMs: number,
     beforeDiskRead?: () => void,
-  ): Batches | Promise<Batches> {
-    return read.next(Math.min(this.#freeBytes, read.freeBytes), diskEndMs, beforeDiskRead);
+  ): number | Promise<number> {
+    const next = read.next(Math.min(this.#freeBytes, read.freeBytes), diskEndMs, beforeDiskRead);
+    return next instanceof Promise
+      ? next.then((batches) => this.#add(read, batches))
+      : this.#add(read, next);
   }
 
   /**

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Clock } from "#base";
 import { LargeRequests } from "./large-requests.ts";
 import { Holding, Meter } from "./meter.ts";
@@ -14,7 +15,7 @@ function limitedTo(bytesMax: number) {
   const started: string[] = [];
   const enter = (subject: string, bytes: number) =>
     requests.enter({ subject }, bytes, () => started.push(subject));
-  return { enter, started, timers };
+  return { requests, enter, started, timers };
 }
 
 test("requests run together while they fit, and an oversized one runs alone", () => {
@@ -40,6 +41,44 @@ test("stalled requests expire, and principals take turns", () => {
   for (let count = 0; count < 2; count++) [...timers][0]?.();
   assert.deepEqual(started, ["greedy", "other"]);
   assert.equal(timers.size, 1);
+});
+
+test("an aborted wait gives up its place", async () => {
+  const { requests, enter, started } = limitedTo(10);
+  const first = enter("first", 10);
+  const controller = new AbortController();
+  const aborted = requests.wait("aborted", 10, controller.signal);
+  enter("last", 10);
+  controller.abort();
+  await assert.rejects(aborted, { code: "CANCELLED" });
+  first.end();
+  assert.deepEqual(started, ["last"]);
+});
+
+test("a response does not wait behind all queued loads", async () => {
+  const { requests } = limitedTo(10);
+  const events: string[] = [];
+  const poll = async (name: string): Promise<void> => {
+    await requests.load("", 10, async () => void events.push(await nextTurn(`load ${name}`)));
+    const turn = await requests.wait("", 10);
+    events.push(`send ${name}`);
+    turn.end();
+  };
+  await Promise.all(["a", "b", "c", "d"].map(poll));
+  assert.ok(events.indexOf("send a") < events.indexOf("load c"), events.join());
+});
+
+test("a large commit delays the next turn even after the request's own turn has expired", async () => {
+  const bytes = 15 * 2 ** 20;
+  const { requests, enter, started, timers } = limitedTo(bytes);
+  enter("forwarded", bytes);
+  enter("next", bytes);
+  await requests.committing(bytes, async () => {
+    await nextTurn();
+    for (const expire of [...timers]) expire();
+    assert.deepEqual(started, []);
+  });
+  assert.deepEqual(started, ["next"]);
 });
 
 test("a call that ends gives up its turn and its wait", (t) => {

@@ -364,6 +364,12 @@ export class Holding {
     (this.#turns ??= []).push(this.#account.meter.largeRequests.enter(sender, bytes, onStart));
   }
 
+  /** Keeps the turn of a large response until the call ends. */
+  keepTurn(turn: LargeTurn): void {
+    if (this.#isOver) turn.end();
+    else (this.#turns ??= []).push(turn);
+  }
+
   /** Ends the turn of a stream's oldest large request. */
   endLarge(): void {
     this.#turns?.shift()?.end();

@@ -1,7 +1,10 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { assert, offsetOutOfRange, onAbort, ProglogError, readBatchHeader } from "#base";
 import type { RecordCursor, Sharer } from "#base";
+import { collectBefore } from "#memory";
 import { cursorIn } from "#storage/compression";
+import * as limits from "../limits.ts";
+import { isLargeRequest } from "../memory/large-requests.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { PartitionReader } from "../topics.ts";
 import type { Content, LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
@@ -128,8 +131,14 @@ export class LargeRead<T> implements LargeReader {
   }
 
   #whole({ batch }: Content, encoding: BatchEncoding<T>): Step<T> | undefined {
-    if (!this.#all.hasCapacityFor(this, batch.length)) return undefined;
+    if (!this.#mayRespond(batch.length)) return undefined;
     return { chunk: encoding.encodeBatch(batch), nextOffset: this.endOffset, isPartial: false };
+  }
+
+  #mayRespond(bytes: number): boolean {
+    if (!this.#all.hasCapacityFor(this, bytes)) return false;
+    if (isLargeRequest(bytes)) collectBefore(limits.largeRequestCopies * bytes);
+    return true;
   }
 
   #cursorIn({ batch, records }: Content, offset: number): RecordCursor {
@@ -152,7 +161,7 @@ export class LargeRead<T> implements LargeReader {
         const nextChunk = chunks.next().value as T;
         return this.#nextChunk({ chunks, nextChunk, offset: cursor.offset, crc: this.#crc });
       }
-      if (!this.#all.hasCapacityFor(this, cursor.contentBytes)) return undefined;
+      if (!this.#mayRespond(cursor.contentBytes)) return undefined;
     }
     const chunk = encoding.encode(cursor, this.#term);
     return { chunk, nextOffset: cursor.offset + 1, isPartial: false };

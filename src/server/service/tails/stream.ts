@@ -8,6 +8,7 @@ import { failureOf } from "../failures.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Linked } from "../linked-list.ts";
+import { handOverLarge } from "../memory/large-requests.ts";
 import { asPlainRun } from "./inflate.ts";
 import { isStoredLarge, type LargeBatches } from "./large-batches.ts";
 import { LargeRead } from "./large-read.ts";
@@ -313,6 +314,7 @@ export class TailStream extends TailEntry implements TailReader {
       large.close();
       this.#large = undefined;
     }
+    if (step?.chunk !== undefined) handOverLarge(step.chunk);
     return step;
   }
 

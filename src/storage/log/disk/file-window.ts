@@ -1,4 +1,5 @@
 import { heldEntries } from "#base";
+import { collectBefore } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
@@ -77,8 +78,11 @@ export class FileWindow {
     if (this.has(position, length)) return true;
     const wanted = Math.min(Math.max(length, this.#chunkBytes), this.#sizeBytes - position);
     if (wanted < length) return false;
-    const bytes = this.#allocate(wanted, position);
     const largeBytes = length > baseLimits.entryPayloadBytesMax ? wanted : 0;
+    if (largeBytes > baseLimits.grpcMessageBytesMax) {
+      collectBefore(limits.largeEntryCopies * largeBytes);
+    }
+    const bytes = this.#allocate(wanted, position);
     heldEntries.bytes += largeBytes;
     let read: number;
     try {

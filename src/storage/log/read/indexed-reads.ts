@@ -1,12 +1,12 @@
 /** Reads a partition's batches through a segment's index. Each index row maps an offset to a file position. */
 import { type Entry, Semaphore } from "#base";
+import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import { BAD_FRAME, claimedFrameBytes, frameIsIntact } from "../format/entry.ts";
 import { frameType, readEntry } from "../format/entry.ts";
 import { FRAME_HEAD_BYTES, hasParts, isForOthers, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type FoundBatch, type FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
@@ -188,13 +188,15 @@ export function readGroup(
   }, flow);
 }
 
-const largeReads = new Semaphore(limits.largeEntryReadsMax);
+/** Created on first use, because the memory limit is not known yet when this module is loaded. */
+let largeReads: Semaphore | undefined;
 
 /**
- * Only `largeEntryReadsMax` large frames are read at a time. That limits their memory, and the checksum work in one
+ * Only `largeEntryReads` large frames are read at a time. That limits their memory, and the checksum work in one
  * turn of the event loop.
  */
 function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
   if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
+  largeReads ??= new Semaphore(memoryPlan().largeEntryReads);
   return largeReads.run(() => window.load(position, bytes));
 }
