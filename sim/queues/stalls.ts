@@ -9,6 +9,8 @@
  * - U11: when stage two returns, all jobs run and appends succeed, without an operator.
  */
 import { encodeBatch, ProglogError } from "../../src/base/index.ts";
+import type { Play } from "../harness/index.ts";
+import type { DiskMachine } from "../replica/machine.ts";
 import { BY_AGE, requestOf, VISITOR } from "./clients.ts";
 import { GROUP_OF, jobName, MAILS, ORDERS, PARCELS } from "./jobs.ts";
 import type { Pipeline } from "./pipeline.ts";
@@ -81,8 +83,7 @@ export class Stalls {
     await this.#order(DISK_ORDERS, OUTPUT_BYTES, hasBallast ? stage.pick(0.1, 0.5) : 0.1);
     const members = cluster.members();
     const small = stage.chance(0.5) ? members : members.slice(stage.below(members.length));
-    for (const machine of small) machine.limitDisk(roomBytes);
-    await script.play.answer(Promise.all(small.map(async ({ log }) => log?.space.refresh())));
+    await limitDisks(script.play, small, roomBytes);
     pipeline.workers.start(ORDERS);
     await script.play.run(STALL_MS);
     const rejection = await script.play.answer(stage.atLeader((at) => this.#rejection(at)));
@@ -204,4 +205,23 @@ export class Stalls {
   get #hasWaitingOrders(): boolean {
     return this.#stage.checker.jobs.open.some((name) => name.endsWith(ORDERS));
   }
+}
+
+/**
+ * Leaves `roomBytes` free on each disk, beyond the entries that are committed so far. An append is acknowledged
+ * when a majority has stored it, so a slower server would otherwise spend its room on those entries.
+ */
+export async function limitDisks(
+  play: Play,
+  machines: readonly DiskMachine[],
+  roomBytes: number,
+): Promise<void> {
+  const commitIndex = Math.max(
+    ...play.cluster.members().map(({ status }) => status?.commitIndex ?? 0),
+  );
+  await play.until("the servers store the committed entries", () =>
+    machines.every(({ log }) => log !== undefined && log.entries.syncedIndex >= commitIndex),
+  );
+  for (const machine of machines) machine.limitDisk(roomBytes);
+  await play.answer(Promise.all(machines.map(async ({ log }) => log?.space.refresh())));
 }
