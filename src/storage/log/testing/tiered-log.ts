@@ -158,8 +158,13 @@ export class MemoryArchive implements ColdSource {
   readonly covers: ColdSource["covers"] = (_, { index }) =>
     Promise.resolve(index <= Math.min(this.coveredEnd, this.endIndex));
 
-  readonly startAfter: ColdSource["startAfter"] = (index) =>
-    Promise.resolve(this.first.firstIndex > index ? this.first : undefined);
+  readonly startAfter: ColdSource["startAfter"] = (index) => {
+    const { firstIndex } = this.first;
+    if (firstIndex <= index) return Promise.resolve(undefined);
+    return this.lost.from <= firstIndex && firstIndex <= this.lost.to
+      ? Promise.reject(new ProglogError("UNAVAILABLE", "the first pack is missing"))
+      : Promise.resolve(this.first);
+  };
 
   missing: ColdSource["missing"] = () =>
     Promise.resolve(this.knowsLoss ? [{ from: this.lost.from, to: this.lost.to + 1 }] : []);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DIRECTORY } from "../../../../test/log/workload.ts";
 import { until } from "../../../../test/support/until.ts";
-import { ENTRY_TYPE, ProglogError } from "#base";
+import { ENTRY_TYPE, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Entry } from "#base";
 import { encodeRemovals } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -188,6 +188,52 @@ test("no record counts as lost if the other replicas lack only what retention ha
   peersOf(log, source).first = 10;
   await settle(log);
   assert.deepEqual(await contentOf(log), content);
+});
+
+/** The archive has deleted the pack in which the first segment begins, and has lost the next. A replica has that one. */
+async function withoutFirstPacks() {
+  const { log, clock, source, segments } = await evicted();
+  const [first] = segments;
+  await removeBefore(log, source, 10);
+  await log.retention.startAt(log.control.logStart);
+  const content = await contentOf(log);
+  clock.advance(limits.fetchedIdleMs);
+  Object.assign(source, { lost: { from: 10, to: first.to }, knowsLoss: true, coveredEnd: 0 });
+  const peers = Object.assign(peersOf(log, source), { first: 10 });
+  const retry = async (): Promise<void> => {
+    // With a `localBytes` of 0, a step rejects if its download fails.
+    await settle(log).catch((error: unknown) => assert.match(String(error), /first pack/));
+    clock.advance(limits.tieringRetryMs);
+  };
+  const allowSparse = (): Promise<void> => {
+    put(log, ENTRY_TYPE.featureLevel, new Uint8Array([SPARSE_LEVEL, 0, 0, 0]));
+    return commit(log);
+  };
+  return { log, source, first, content, peers, retry, allowSparse };
+}
+
+for (const localBytes of [1, 0]) {
+  test(`the first segment is recovered although the state at its new start is lost, with a limit of ${localBytes}`, async () => {
+    const { log, source, first, content, peers, retry, allowSparse } = await withoutFirstPacks();
+    await allowSparse();
+    log.tiering.start({ source, localBytes });
+    for (let round = 0; round < 3; round++) await retry();
+    assert.equal(log.tiering.isCold(first.from, first.to), false);
+    peers.first = Infinity;
+    assert.deepEqual(await contentOf(log), content);
+  });
+}
+
+test("such a first segment asks for the feature level, and is not downloaded again until it has it", async () => {
+  const { log, first, retry, allowSparse } = await withoutFirstPacks();
+  for (let round = 0; round < 2; round++) await retry();
+  assert.equal(log.retention.reclaim.needsSparseLevel, true);
+  const { fetchedBytes } = log.tiering.status;
+  await retry();
+  assert.equal(log.tiering.status.fetchedBytes, fetchedBytes);
+  await allowSparse();
+  await retry();
+  assert.equal(log.tiering.isCold(first.from, first.to), false);
 });
 
 test("a segment that waits for a silent replica does not delay the copy of another one", async () => {

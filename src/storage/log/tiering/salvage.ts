@@ -124,10 +124,6 @@ export class Salvage {
     return this.#gaps.filter(({ cause }) => cause === "hole");
   }
 
-  get hasHoles(): boolean {
-    return this.#holes.length > 0;
-  }
-
   /**
    * Whether the configured location contains no archive, or a different one. The whole archive may be lost, but the
    * location may also just be misconfigured.

@@ -69,6 +69,8 @@ export class Salvager {
     const { options, owners, lost, allowsSparse } = this.#deps;
     const { clock } = options;
     if (clock.monotonic() < this.#nextStepAtMs) return false;
+    // The level has been requested, and no survey can lead to a salvage until it is committed.
+    if (this.#needsLevel && !allowsSparse()) return false;
     for (const segment of lost.segments.filter(mayMove)) {
       if (!owners.isDue(segment, "salvage")) continue;
       // A survey is expensive, because it downloads all surviving entries of the segment. So wait `ms` before the next
@@ -88,7 +90,7 @@ export class Salvager {
       } else if (allowsSparse()) {
         await this.#install(salvage);
       } else {
-        this.#needsLevel ||= salvage.hasHoles;
+        this.#needsLevel ||= !salvage.isWhole;
         waitFor(limits.salvageRetryMs, allowsSparse);
       }
       return true;

@@ -526,7 +526,9 @@ export class Tiering {
     const { segments, committed } = this.#deps;
     const isOff = this.#localBytes === 0;
     await this.#copyLost(source);
-    if (await this.#salvager.step((each) => this.#mayFetch(each))) return true;
+    // A salvage has its own backoff, and ignores that of a failed fetch back. Otherwise a fetch back that can never
+    // succeed would renew its backoff each time before the salvage had its turn.
+    if (await this.#salvager.step((each) => this.#isFetchable(each))) return true;
     // A cold segment with a damaged `.side` file is fetched back, because `SelfRepair` handles only local segments.
     for (const each of segments.all) each.needsFile ||= each.isCold && each.sideFault === "damaged";
     const stale = segments.all.findLast(
@@ -569,10 +571,11 @@ export class Tiering {
         if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal))) {
           continue;
         }
-        this.#deps.owners.clearDelay(segment, "salvage");
         if (!segment.isCold || !this.#mayFetch(segment)) continue;
         await this.#move([segment], async (owner) => {
           await this.#checkSpace(segment, segment.sizeBytes + this.#spareBytes);
+          // If this copy fails, a salvage follows. It may succeed now that a replica has responded with entries.
+          this.#deps.owners.clearDelay(segment, "salvage");
           await this.#fetchBack(owner, source, true);
         });
       } catch (error) {
@@ -673,6 +676,10 @@ export class Tiering {
   }
 
   #mayFetch(segment: Segment): boolean {
+    return this.#isFetchable(segment) && this.#deps.owners.isDue(segment, "move");
+  }
+
+  #isFetchable(segment: Segment): boolean {
     const { segments, appender } = this.#deps;
     const { end } = segment;
     // Do not fetch back the last sealed segment while the active segment is empty, as it is after a join from the
@@ -680,16 +687,21 @@ export class Tiering {
     // larger. After a downgrade, release 0.5.0 would conclude from the extra bytes that the segment roll had been
     // interrupted, and would delete the active segment.
     const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
-    return end.index > appender.control.logStart.index && isFollowed && this.#mayMove(segment);
+    return end.index > appender.control.logStart.index && isFollowed && this.#isFree(segment);
   }
 
   #mayMove(segment: Segment): boolean {
+    return this.#isFree(segment) && this.#deps.owners.isDue(segment, "move");
+  }
+
+  /** Whether no other task has a claim on the segment that a move must respect. */
+  #isFree(segment: Segment): boolean {
     const { options, owners } = this.#deps;
     const { task, sinceMs = 0 } = owners.ownerOf(segment) ?? {};
     if (task === "merge" && options.clock.monotonic() - sinceMs < limits.mergeHoldMsMax) {
       return false;
     }
-    return !hasPriority(task) && owners.isDue(segment, "move");
+    return !hasPriority(task);
   }
 
   /**
