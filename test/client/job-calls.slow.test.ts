@@ -447,7 +447,11 @@ test("proglog job shows, lists, cancels and retries jobs", async (t) => {
   );
   assert.match(await cli("job list mailer --state dead"), /^a +0 +0 +1 .*hello +no mailbox/m);
   assert.equal(await cli("job list mailer --state dead --search other"), "no dead jobs found\n");
-  assert.match(await cli("job cancel mailer --offset 0"), /nothing was cancelled/);
+  assert.match(
+    await cli("job cancel mailer --offset 0"),
+    /^nothing was cancelled: the job is dead.*group discard GROUP --offset 0/,
+  );
+  assert.match(await cli("job cancel mailer --job-id nope"), /no such job.*job list/);
   assert.equal(await cli("job retry mailer --job-id a --json"), '{"retried":true}\n');
   await drain();
   await cli("produce --value later --value later --delay 1h");
@@ -456,6 +460,7 @@ test("proglog job shows, lists, cancels and retries jobs", async (t) => {
     string
   >;
   assert.equal(value, "later");
+  assert.match(await cli(`job retry mailer --receipt ${receipt}`), /delay.*queue\.retry\(\)/);
   assert.equal(await cli(`job cancel mailer --receipt ${receipt}`), "the job was cancelled\n");
   await assert.rejects(cli("job cancel mailer"), /name the job/);
 });

@@ -3,6 +3,7 @@ import { type CancellableState, ProglogError, textPrefix } from "#base";
 import type { Job, ListableState } from "#clients/node";
 import { wholeNumber } from "../client-options.ts";
 import { defineAdd } from "../job-add.ts";
+import { whyUnchanged } from "../job-advice.ts";
 import {
   addJobCommand,
   changing,
@@ -194,28 +195,22 @@ async function cancelAll(
 }
 
 /** Like `retry`, it succeeds even if it changes nothing, so that scripts can repeat it. */
-async function cancel(
-  context: OperatorContext,
-  options: JobOptions,
-  { topic, group }: Jobs,
-): Promise<void> {
-  const cancelled = await topic.cancelJob(group, jobOf(options), { signal: context.signal });
-  context.print(
-    { cancelled },
-    cancelled
-      ? "the job was cancelled"
-      : "nothing was cancelled: the job is not delayed, waiting or retrying",
-  );
+async function cancel(context: OperatorContext, options: JobOptions, jobs: Jobs): Promise<void> {
+  const { print, signal } = context;
+  const job = jobOf(options);
+  const cancelled = await jobs.topic.cancelJob(jobs.group, job, { signal });
+  const text = cancelled
+    ? "the job was cancelled"
+    : `nothing was cancelled: ${await whyUnchanged(jobs, job, signal)}`;
+  print({ cancelled }, text);
 }
 
-async function retry(
-  context: OperatorContext,
-  options: JobOptions,
-  { topic, group }: Jobs,
-): Promise<void> {
-  const retried = await topic.retryJob(group, jobOf(options), { signal: context.signal });
-  context.print(
-    { retried },
-    retried ? "the job will run again" : "nothing was retried: the job is not dead or retrying",
-  );
+async function retry(context: OperatorContext, options: JobOptions, jobs: Jobs): Promise<void> {
+  const { print, signal } = context;
+  const job = jobOf(options);
+  const retried = await jobs.topic.retryJob(jobs.group, job, { signal });
+  const text = retried
+    ? "the job will run again"
+    : `nothing was retried: ${await whyUnchanged(jobs, job, signal)}`;
+  print({ retried }, text);
 }

@@ -275,6 +275,8 @@ export class Producer<A extends Ack = Ack & SelectedPartition> implements AsyncD
    * Requires that the next record gets `offset`, and each later one the next offset. If another
    * client has appended records there, the producer fails with `OFFSET_MISMATCH` and appends
    * nothing more. Call it before the first record is sent, or after `flush`.
+   *
+   * It applies only to the producer's own partition, and not to records that `topic` or `priority` sends elsewhere.
    */
   expectOffset(offset: number): void {
     if (this.#failure !== undefined) throwToCaller(this.#failure);
