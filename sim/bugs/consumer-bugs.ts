@@ -44,8 +44,8 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "lease-answered-before-log",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "      const appended = await log.append(record,",
-    replace: "      settle();\n      const appended = await log.append(record,",
+    find: "      const appended = await deps.meter.",
+    replace: "      settle();\n      const appended = await deps.meter.",
     why: "the next leader does not know a lease or a result that was answered",
   },
   {

@@ -5,9 +5,9 @@ export const DELAY_BUGS: readonly Mistake[] = [
   {
     name: "tombstone-in-later-entry",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "const appended = await log.append(record, kept.map(recordOfError), batches);",
+    find: "return log.append(record, kept.map(recordOfError), batches);",
     replace:
-      'const all = batches; const own = all.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); await log.append(record, [], all.filter((each) => !own.includes(each))); const appended = await log.append(record, [], own);',
+      'const all = batches; const own = all.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); return log.append(record, [], all.filter((each) => !own.includes(each))).then(() => log.append(record, [], own));',
     why: "the next leader releases a record again",
   },
   {
