@@ -73,7 +73,7 @@ export class Server implements Companion {
       observer: silentObserver,
       random,
       schedule,
-      meter: new Meter(),
+      meter: new Meter({ clock }),
       laneLimits: this.#mixture.laneLimits,
     });
     const tails = new Tails(topics, { clock, schedule });

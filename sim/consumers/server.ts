@@ -75,7 +75,7 @@ export class Server {
       random: stage.random,
       // A turn takes time, so that a loop of rounds cannot stop the clock.
       schedule: (task) => void clock.after(0.05, task),
-      meter: new Meter(),
+      meter: new Meter({ clock }),
       laneLimits: stage.laneLimits,
       delayLimits: { positionsMax: 0, positionsMin: 4, markersMax: 1_000 },
     });

@@ -76,7 +76,7 @@ export function serve(
     isKafkaGroup: () => Promise.resolve(false),
     random,
     schedule,
-    meter: new Meter(),
+    meter: new Meter({ clock }),
   });
   const kafka = new GroupService(
     () =>

@@ -1,5 +1,5 @@
 import { heldEntries, Shares, UsageBySubject } from "#base";
-import type { Sender } from "#base";
+import type { Clock, Sender } from "#base";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -30,6 +30,8 @@ export interface MeterOptions {
    * Defaults to zero.
    */
   readonly held?: typeof heldEntries;
+  /** Expires the turns of `largeRequests`. Defaults to the system clock. */
+  readonly clock?: Clock;
 }
 
 /**
@@ -59,12 +61,12 @@ export class Meter {
   /** How often `change` has been called. This serves as the logical clock for `Account.movedAt`. */
   #changes = 0;
 
-  constructor({ bytesMax, callsBytesMax, held = { bytes: 0 } }: MeterOptions = {}) {
+  constructor({ bytesMax, callsBytesMax, held = { bytes: 0 }, clock }: MeterOptions = {}) {
     this.#held = held;
     this.bytesMax = bytesMax ?? memoryPlan().requestBytes;
     this.callsBytesMax = callsBytesMax ?? memoryPlan().callBytes;
     this.loginBodies = new LoginBodies(LOGIN_BODIES_FRACTION * this.bytesMax);
-    this.largeRequests = new LargeRequests(this.bytesMax / limits.largeRequestCopies);
+    this.largeRequests = new LargeRequests(this.bytesMax / limits.largeRequestCopies, clock);
     this.#callsBytes = new Shares(this.callsBytesMax, baseLimits.clientShareOfFree);
   }
 

@@ -28,7 +28,7 @@ export class Rig {
   readonly replica: Replica;
   readonly topics: ClusterLog;
   readonly clock: FakeClock = new FakeClock();
-  readonly meter: Meter = new Meter();
+  readonly meter: Meter = new Meter({ clock: this.clock });
   readonly events: string[] = [];
   /**
    * The sum of the `record_count` fields of all logged events. The field is not named `records`, because the logger
