@@ -4,12 +4,16 @@ import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { Readable } from "node:stream";
 import { test } from "node:test";
+import { encodeWorkRequest } from "../../src/api/codecs/index.ts";
 import { encodeBatch, limits, systemClock } from "../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
+import { requestOf } from "../../src/groups/consumers/driver/testing/rig.ts";
 import { OpenCall } from "../../src/protocols/grpc/open-call.ts";
 import { Holding, processMeter } from "../../src/server/service/index.ts";
+import type { LargeTurn } from "../../src/server/service/index.ts";
 import { largeTurnMs } from "../../src/server/service/limits.ts";
+import { ManualClock } from "../log/manual-clock.ts";
 import { startServer } from "../support/server.ts";
 import { until } from "../support/until.ts";
 
@@ -130,4 +134,72 @@ test("large requests", async (t) => {
       assert.equal((call.this as OpenCall).decoder?.readPartialMessage?.length, 0);
     }
   });
+});
+
+test("a stalled worker delays large records until its turn expires, and small ones not at all", async (t) => {
+  const { rpcAddress } = await startServer(t);
+  await using client = connect(rpcAddress, { recordBytesMax, timeoutMs: 60_000 });
+  const settings = { "max.message.bytes": String(recordBytesMax) };
+  for (const name of ["large", "appended", "small"]) await client.createTopic(name, { settings });
+  await client.topic("large").produce({ value });
+  const poll = async (topic: string, group: string): Promise<number> => {
+    const url = `http://${rpcAddress}/v1/work?topic=${topic}&group=${group}`;
+    const fields = { max_leases: 100, wait_ms: 30_000, settings: { order: "none" } };
+    const response = await fetch(url, { method: "POST", body: JSON.stringify(fields) });
+    return ((await response.json()) as { leases: unknown[] }).leases.length;
+  };
+  // As objects, these small records take more memory than a large one.
+  const headers = Array.from({ length: 200 }, () => ({ key: "k", value: "" }));
+  const records = Array.from({ length: 100 }, () => ({ value: "a", headers }));
+
+  const clock = new ManualClock();
+  const after = systemClock.after.bind(systemClock);
+  t.mock.method(systemClock, "after", (ms: number, callback: () => void) =>
+    ms === largeTurnMs ? clock.after(ms, callback) : after(ms, callback),
+  );
+  const { largeRequests } = processMeter();
+  const enter = largeRequests.enter.bind(largeRequests);
+  const turns: LargeTurn[] = [];
+  // Each turn runs alone, as on a small server.
+  const alone: typeof enter = (sender, _bytes, onStart) => {
+    const turn = enter(sender, 2 ** 40, onStart);
+    turns.push(turn);
+    return turn;
+  };
+  t.mock.method(largeRequests, "enter", alone);
+  const waitingCount = (): number => turns.filter(({ isWaiting }) => isWaiting).length;
+
+  const framed = (group: string): Buffer => {
+    const fields = { topic: "large", group, maxLeases: 1, waitMs: 30_000 };
+    const message = Buffer.concat([Buffer.alloc(5), encodeWorkRequest(requestOf(fields))]);
+    message.writeUInt32BE(message.length - 5, 1);
+    return message;
+  };
+  for (const [name, path, type, sent] of [
+    ["http", "/v1/work?topic=large&group=http", "json", '{"max_leases":1,"wait_ms":30000}'],
+    ["call", "/log.v1.Log/Work", "grpc", framed("call")],
+    ["stream", "/log.v1.Log/WorkStream", "grpc", framed("stream")],
+  ] as const) {
+    await t.test(name, async (t) => {
+      const session = connectHttp2(`http://${rpcAddress}`);
+      t.after(() => session.destroy());
+      const head = { ":method": "POST", ":path": path, "content-type": `application/${type}` };
+      await once(session.request(head).end(sent), "readable");
+      const delayed = Promise.all([
+        client.topic("appended").produce({ value }),
+        poll("large", `after-${name}`),
+      ]);
+      await until(() => waitingCount() === 2);
+      clock.advance(largeTurnMs - 1);
+
+      const turnCount = turns.length;
+      await client.produceAll([{ topic: "small", records }]);
+      assert.equal((await client.topic("small").read(0)).offset, 0);
+      assert.equal(await poll("small", name), records.length);
+      assert.deepEqual([turns.length, waitingCount()], [turnCount, 2]);
+
+      clock.advance(1);
+      assert.equal((await delayed)[1], 1);
+    });
+  }
 });

@@ -220,7 +220,7 @@ export class WorkReceiver {
     const request = decodeWorkRequest(message, workBudget());
     const caller = workCallerOf(sender, undefined, isPoll(request) ? request.waitMs : undefined);
     const response = await this.#local.work(Object.assign(request, { waitMs: 0 }), caller);
-    const recordBytes = recordBytesOf(response);
+    const recordBytes = recordBytesOf(response, 0);
     const turn = isLargeRequest(recordBytes)
       ? await processMeter().largeRequests.wait(sender, recordBytes)
       : undefined;

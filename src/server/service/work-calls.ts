@@ -260,10 +260,10 @@ export class WorkCalls {
       this.#tails?.countRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
       return encode(response);
     };
-    const bytes = recordBytesOf(response);
+    const bytes = recordBytesOf(response, OBJECT_BYTES);
     if (responseSlots === undefined || bytes <= limits.responseBytesMin) return make();
     const sender = senderOf(call.client, access);
-    const isLarge = isLargeRequest(bytes);
+    const isLarge = isLargeRequest(bytes) && isLargeRequest(recordBytesOf(response, 0));
     if (isLarge && holding !== undefined) {
       // The call's request may have a turn too, for which its response must not wait.
       holding.endLarge();
@@ -380,14 +380,17 @@ function objectBytesOf({ results }: WorkRequest): number {
   return count * OBJECT_BYTES;
 }
 
-/** Estimates the memory of the leased records. */
-export function recordBytesOf({ leases }: WorkResponse): number {
+/**
+ * Estimates the memory of the leased records, with `objectBytes` for each record and header. Pass 0 to decide whether the
+ * response needs a turn, because many small records must not wait like a large one.
+ */
+export function recordBytesOf({ leases }: WorkResponse, objectBytes: number): number {
   let bytes = 0;
   for (const { records } of leases) {
     for (const { key, value, headers } of records) {
-      bytes += OBJECT_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
+      bytes += objectBytes + (key?.length ?? 0) + (value?.length ?? 0);
       for (const header of headers) {
-        bytes += OBJECT_BYTES + header.key.length + (header.value?.length ?? 0);
+        bytes += objectBytes + header.key.length + (header.value?.length ?? 0);
       }
     }
   }
