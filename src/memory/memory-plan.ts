@@ -38,6 +38,8 @@ const OWN_MIB = {
    * which is the space that two large entries take in the cache.
    */
   raftTailBytes: [7, 8, 8, 32],
+  /** The large entries in that cache, at their real size. Only applied ones are evicted to meet this budget. */
+  raftLargeBytes: [8, 32, 64, 256],
   /** The cache of older Raft entries that the leader has read for lagging followers. */
   catchUpBytes: [4, 16, 40, 40],
   /** The indexes of sealed segments. */

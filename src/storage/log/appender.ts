@@ -1,4 +1,4 @@
-import { assert, Deque, errorText, ProglogError } from "#base";
+import { assert, Deque, errorText, freeBuffer, ProglogError } from "#base";
 import type { ByteSnapshot, Entry } from "#base";
 import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
 import type { DiskFile } from "./disk/disk.ts";
@@ -398,6 +398,7 @@ export class Appender {
     }
     if (this.#options.fsync) await this.#writeDurably(buffer.subarray(0, at), start);
     else await this.#file.write(buffer.subarray(0, at), start);
+    if (buffer !== this.#buffer) freeBuffer(buffer.buffer);
     this.#options.observer.measure("log_group_entries", group.length);
     this.#options.observer.count("log_written_bytes_total", at);
     this.#recordGroup(group, positions, start + at);
@@ -553,7 +554,9 @@ export class Appender {
     await this.#saveMark();
   }
 
+  /** The buffer for a single large entry is not kept, because it would occupy its memory forever. */
   #bufferOf(bytes: number): Buffer {
+    if (bytes > FENCE_BYTES + baseLimits.writeBytesMax) return Buffer.allocUnsafeSlow(bytes);
     if (this.#buffer.length < bytes) this.#buffer = Buffer.allocUnsafeSlow(bytes);
     return this.#buffer;
   }

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { decodeBatch, encodeBatch, ENTRY_TYPE, FEATURE_LEVEL_MAX, stampBatch } from "#base";
 import type { Entry } from "#base";
+import { writeBytesMax } from "../../base/limits.ts";
 import { realDisk } from "./disk/real-disk.ts";
 import { encodeLogStart } from "./format/log-start.ts";
 import type { LogStart } from "./format/log-start.ts";
@@ -329,3 +330,26 @@ test("a log with the feature level of a newer version does not open, and its seg
     });
   }
 });
+
+test("the write buffer of a large entry is not kept for later writes", (t) =>
+  withDirectory(async (directory) => {
+    const capacities: number[] = [];
+    const openFile = realDisk.open.bind(realDisk);
+    const watched: typeof openFile = async (...args) => {
+      const file = await openFile(...args);
+      const write = file.write.bind(file);
+      file.write = (bytes, position) => {
+        capacities.push(bytes.buffer.byteLength);
+        return write(bytes, position);
+      };
+      return file;
+    };
+    t.mock.method(realDisk, "open", watched);
+    const log = await open(directory, { fsync: false });
+    const payload = new Uint8Array(2 * writeBytesMax);
+    log.append({ ...batchEntry(log, ["a"]), payload });
+    await log.sync();
+    log.append(batchEntry(log, ["b"]));
+    await log.close();
+    assert.equal(capacities.filter((bytes) => bytes > payload.length).length, 1);
+  }));

@@ -7,7 +7,7 @@ import type { TestContext } from "node:test";
 import { decodeBatch } from "../../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../../src/clients/browser/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
-import type { Topic } from "../../../src/clients/node/index.ts";
+import type { Client, Topic } from "../../../src/clients/node/index.ts";
 import { FETCH } from "../../../src/protocols/kafka/messages/index.ts";
 import { sortedPacksIn } from "../../fixtures/level-7.ts";
 import { packed } from "../../support/compressed.ts";
@@ -105,7 +105,7 @@ test("eight clients append records of 15 MiB over gRPC and HTTP within 256 MiB",
   assert.doesNotMatch(server.stderr, /connection.cut/);
 });
 
-const LARGE = { value: "x".repeat(15 * MiB), topics: 4, records: 2, clients: 8 };
+const LARGE = { value: Buffer.alloc(15 * MiB, "x"), topics: 4, records: 2, clients: 8 };
 const LARGE_OPTIONS = { recordBytesMax: 16 * MiB };
 
 /**
@@ -128,10 +128,10 @@ async function useLargeRecords(
     ...LARGE_OPTIONS,
     timeoutMs: 120_000,
   });
+  const settings = { "max.message.bytes": String(16 * MiB) };
+  await client.createTopic("outputs", { settings });
   for (const at of range(LARGE.topics)) {
-    await client.createTopic(`large-${at}`, {
-      settings: { "max.message.bytes": String(16 * MiB) },
-    });
+    await client.createTopic(`large-${at}`, { settings });
     for (const _ of range(LARGE.records)) {
       await client.topic(`large-${at}`).produce({ value: LARGE.value });
     }
@@ -149,6 +149,7 @@ async function useLargeRecords(
         await using overGrpc = connect(`ipv4:${address}`, { ...LARGE_OPTIONS, timeoutMs: 120_000 });
         const name = `large-${at % LARGE.topics}`;
         const sizes = await LARGE_WAYS[way]({
+          client: overGrpc,
           grpc: overGrpc.topic(name),
           http: connectOverHttp(`http://${address}`, LARGE_OPTIONS).topic(name),
           kafkaAddress: cluster.kafkaAddresses.split(",")[leader] ?? "",
@@ -169,6 +170,7 @@ async function useLargeRecords(
 }
 
 interface LargeUser {
+  readonly client: Client;
   readonly grpc: Topic;
   readonly http: ReturnType<ReturnType<typeof connectOverHttp>["topic"]>;
   readonly kafkaAddress: string;
@@ -197,6 +199,24 @@ async function work(topic: LargeUser["grpc" | "http"], group: string): Promise<u
   return sizes;
 }
 
+/** Rejects the group's remaining jobs, and waits for their dead letters. `whileRunning` runs in the first handler. */
+async function reject(
+  topic: Topic,
+  group: string,
+  whileRunning?: () => Promise<unknown>,
+): Promise<unknown[]> {
+  const sizes: unknown[] = [];
+  await topic.consumer(group, { follow: false, onError: () => undefined }).run(
+    async (record) => {
+      if (sizes.push(record.value?.length) === 1) await whileRunning?.();
+      record.reject("broken");
+    },
+    { concurrency: 1 },
+  );
+  assert.equal((await topic.jobCounts(group)).dead, LARGE.records);
+  return sizes;
+}
+
 type LargeWay = keyof typeof LARGE_WAYS;
 
 /** Each function returns the sizes of the values that it has transferred. */
@@ -207,6 +227,23 @@ const LARGE_WAYS = {
     sizesOf(
       each(async (offset) => (await grpc.jobState(group, { offset }, { record: true })).record),
     ),
+  "dead letters": ({ grpc, group }) => reject(grpc, `dead-${group}`),
+  // The last letter is running, so the redrive must copy the earlier ones.
+  "redriven and copied letters": async ({ client, grpc, name: topic, group }) => {
+    assert.ok(await grpc.retryJob(`dead-${group}`, { offset: LARGE.records - 1 }));
+    return reject(grpc, `dead-${group}`, () => client.redriveGroup(`dead-${group}`, { topic }));
+  },
+  outputs: async ({ grpc, group }) => {
+    const sizes: unknown[] = [];
+    await grpc.consumer(`outputs-${group}`, { follow: false }).run(
+      (record) => {
+        sizes.push(record.value?.length);
+        record.produce("outputs", { value: record.value });
+      },
+      { concurrency: 1 },
+    );
+    return sizes;
+  },
   "gRPC streams": ({ grpc }) => sizesOf(grpc.records({ limit: LARGE.records })),
   "gRPC reads": ({ grpc }) => sizesOf(each((offset) => grpc.read(offset))),
   "HTTP reads": ({ http }) => sizesOf(http.records({ limit: LARGE.records })),
@@ -225,18 +262,25 @@ const LARGE_WAYS = {
   appends: ({ grpc }) =>
     sizesOf(
       each(async () => {
-        const value = Buffer.from(LARGE.value);
-        await grpc.produce({ value });
-        return { value };
+        await grpc.produce({ value: LARGE.value });
+        return LARGE;
       }),
     ),
 } satisfies Record<string, (user: LargeUser) => Promise<unknown[]>>;
 
-test("eight clients read records of 15 MiB within 256 MiB", (t) =>
-  useLargeRecords(t, 1, ["gRPC streams", "gRPC reads", "HTTP reads", "Kafka fetches"]));
-
-test("eight groups process records of 15 MiB within 256 MiB", (t) =>
-  useLargeRecords(t, 1, ["gRPC workers", "job lookups", "HTTP workers"]));
+test("eight clients read and process records of 15 MiB within 256 MiB", (t) =>
+  useLargeRecords(t, 1, [
+    "gRPC streams",
+    "gRPC reads",
+    "HTTP reads",
+    "Kafka fetches",
+    "gRPC workers",
+    "job lookups",
+    "HTTP workers",
+    "dead letters",
+    "redriven and copied letters",
+    "outputs",
+  ]));
 
 test("eight clients use records of 15 MiB through followers within 256 MiB", (t) =>
   useLargeRecords(t, 3, ["gRPC workers", "gRPC streams", "appends"]));

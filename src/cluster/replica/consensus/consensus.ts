@@ -600,6 +600,7 @@ export class Consensus {
     this.#commitIndex = index;
     this.#commitOffset = nextOffset;
     this.#log.setCommitIndex(index);
+    this.#storage.applied(index);
     this.#handler?.committed();
   }
 

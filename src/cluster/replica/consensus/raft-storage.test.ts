@@ -3,6 +3,7 @@ import fc from "fast-check";
 import { describe, test } from "node:test";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { ENTRY_TYPE, heldEntries, silentObserver } from "#base";
+import { memoryPlan } from "#memory";
 import type { Log } from "#storage/log";
 import type { Entry } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
@@ -249,4 +250,18 @@ test("large entries are counted while they are kept for followers", async () => 
     end();
     assert.equal(heldEntries.bytes, before);
   }
+});
+
+test("large entries beyond their budget are evicted once they are applied", async (t) => {
+  const { storage } = await behind();
+  t.after(() => storage.close());
+  const large = entry(ENTRIES + 1, 1, memoryPlan().raftLargeBytes + 1);
+  const small = entry(ENTRIES + 2, 1, 1);
+  const before = heldEntries.bytes;
+  storage.stable([large, small]);
+  storage.applied(ENTRIES);
+  assert.equal(heldEntries.bytes - before, large.payload.length);
+  storage.applied(small.index);
+  assert.equal(heldEntries.bytes, before);
+  assert.deepEqual(storage.entries(small.index, small.index + 1, 1), [small]);
 });

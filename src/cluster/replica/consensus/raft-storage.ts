@@ -132,6 +132,13 @@ export class RaftStorage implements Storage {
     this.#lastIndex = (entries[entries.length - 1] as Entry).index;
   }
 
+  /** Call this after the entries up to `index` are applied. From then on, only a lagging follower needs them. */
+  applied(index: number): void {
+    if (this.#largeBytes === 0) return;
+    this.#tail.dropLarge(memoryPlan().raftLargeBytes, index);
+    this.#countLarge();
+  }
+
   /**
    * Call this after a prefix marker has replaced the whole log, or a sparse snapshot has replaced the end of the log.
    */
@@ -455,9 +462,11 @@ export class RaftTail {
     return this.#largeBytes;
   }
 
-  /** Evicts entries, oldest first, until the cache contains no large entry. */
-  dropLarge(): void {
-    while (this.#largeBytes > 0) this.#count(this.#entries.shift() as Entry, -1);
+  /** Evicts entries up to `throughIndex`, oldest first, until the large ones total at most `keptBytes`. */
+  dropLarge(keptBytes = 0, throughIndex: number = Infinity): void {
+    while (this.#largeBytes > keptBytes && (this.firstIndex as number) <= throughIndex) {
+      this.#count(this.#entries.shift() as Entry, -1);
+    }
   }
 
   push(entry: Entry): void {

@@ -97,7 +97,8 @@ export class Chunk implements KeyRange {
     if (this.offsets[at] !== offset) return GONE;
     const unfit = this.#unfit?.get(offset);
     if (unfit !== undefined) return unfit;
-    const cursor = recordCursor;
+    // The shared cursor would keep a large record in memory after its chunk is evicted.
+    const cursor = this.#length > baseLimits.batchBytesMax ? new RecordCursor() : recordCursor;
     cursor.openInChunks(ONE_RECORD);
     cursor.continueIn(this.#bytes.subarray(this.#starts[at]));
     cursor.next();

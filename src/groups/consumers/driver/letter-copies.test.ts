@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "#base";
 import type { ConsumerOrder, Lease, RecordInput, TargetedBatch } from "#base";
+import { Chunk } from "./chunk.ts";
 import * as limits from "./limits.ts";
 import { addJob, CALLER, die, holderOf, listAll, statesOf } from "./testing/jobs.ts";
 import { bytes, DEAD_TOPIC, headersOf, KEY, resultOf, textOf, withRig } from "./testing/rig.ts";
@@ -96,6 +97,19 @@ for (const order of ["key", "none", "partition"] as const) {
       assert.equal(await statesOf(rig), "unknown finished");
     }));
 }
+
+test("a letter that fills its entry is copied before the next one is read", (t) =>
+  withRig(async (rig) => {
+    await block(rig, jobs(3, limits.copiedLettersBytesMax), 2);
+    const recordAt = Reflect.get(Chunk.prototype, "recordAt");
+    const countsAtRead: unknown[] = [];
+    t.mock.method(Chunk.prototype, "recordAt", function (this: Chunk, offset: number) {
+      if (offset === 1) countsAtRead.push(letterCount(rig));
+      return recordAt.call(this, offset);
+    });
+    assert.equal(await (await rig.consumers.loaded()).redrive(KEY), 2);
+    assert.deepEqual(countsAtRead, [4]);
+  }));
 
 test("a letter that is erased after its read is not copied", (t) =>
   withRig(async (rig) => {

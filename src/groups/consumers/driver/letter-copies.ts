@@ -86,6 +86,8 @@ async function readStep(
   let bytes = 0;
   for (const { from, to } of wanted) {
     for (let next = from; next < to;) {
+      // Do not keep a large letter in memory while waiting for the next one, which could not join it anyway.
+      if (bytes >= limits.copiedLettersBytesMax) return stepTo(next);
       const readBytes = to - next > 1 ? limits.chunkBytesMax : limits.headReadBytes;
       const chunk = await readChunk(cache, log, next, { readBytes, sender });
       for (const offset of chunk?.offsets.slice(indexAt(chunk, next), indexAt(chunk, to)) ?? []) {
