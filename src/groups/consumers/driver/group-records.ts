@@ -1,4 +1,4 @@
-import { deadTopicOf, ProglogError } from "#base";
+import { deadTopicOf, type ProglogError } from "#base";
 import type { Clock, LeasedRecord } from "#base";
 import { DEAD_LETTERS, holeAt, onlyChosen, withoutCancelled } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
@@ -108,10 +108,7 @@ export class GroupRecords implements RecordsOwner {
       const all = [this.#letters, ...this.#partitions.values()];
       await Promise.all(all.map(async (records) => records?.settled()));
     }
-    throw new ProglogError(
-      "UNAVAILABLE",
-      "the server does not have enough memory to read the records: try again",
-    );
+    throw this.cache.notKeptError();
   }
 
   /**

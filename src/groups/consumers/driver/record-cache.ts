@@ -179,6 +179,14 @@ export class RecordCache {
     return !this.#isClosed && this.peek(log, offset) === undefined;
   }
 
+  /** The error for a caller that has loaded a record repeatedly, and has never found it here. */
+  notKeptError(): ProglogError {
+    const reason = this.#isClosed
+      ? "the leader changed while the records were being read"
+      : "the server does not have enough memory to read the records";
+    return new ProglogError("UNAVAILABLE", `${reason}: try again`);
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#clear();

@@ -1,4 +1,3 @@
-import { ProglogError } from "#base";
 import type { Sharer } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { Chunk } from "../chunk.ts";
@@ -20,8 +19,5 @@ export async function readChunk(
       if (offset >= log.lowestOffset) throw error;
     });
   }
-  throw new ProglogError(
-    "UNAVAILABLE",
-    "the server does not have enough memory to read the records: try again",
-  );
+  throw cache.notKeptError();
 }
