@@ -15,12 +15,14 @@ export interface QueueSettings extends SignalOptions {
    */
   readonly group?: string | undefined;
   /**
-   * How long finished jobs are kept. Unfinished jobs stay until they end, unless you set `keepUnfinished: false`.
+   * How long a finished job is kept, counted from when it was added or became due. Unfinished jobs stay until they end,
+   * unless you set `keepUnfinished: false`.
    * @defaultValue one week
    */
   readonly retention?: TopicRetention | undefined;
   /**
-   * While the unfinished jobs are larger than this, `add` rejects with `RESOURCE_EXHAUSTED`.
+   * While the unfinished jobs are larger than this, `add` rejects with `RESOURCE_EXHAUSTED`. A job that was added with a
+   * delay counts only once it is due.
    * @defaultValue no limit
    */
   readonly backlogBytesMax?: RetentionLimit | undefined;
@@ -247,7 +249,7 @@ export interface WorkOptions<Data>
   /**
    * Called once a job's death has committed, in the worker that ran its last attempt. `close()` waits for it.
    *
-   * It runs at most once, so do not rely on it alone: `list({ state: "dead" })` has every dead job. It misses a job that
+   * It runs at most once, so do not rely on it alone: also check `list({ state: "dead" })`. The callback misses a job that
    * dies by crashing its workers, has invalid data, is skipped by an operator, or is redriven within moments. It also
    * misses a death if this process stops or loses its connection first.
    */
