@@ -263,7 +263,7 @@ export class BatchQueue {
     assert(this.#sentCount === 0, "no batch is in flight");
     const belongsToTopic = (batch: PendingBatch): boolean => batch.destination.topic === topic;
     const assumptionOf = (batch: PendingBatch): number | boolean | undefined =>
-      hasPriorities === undefined ? batch.placed?.count : batch.placed?.assumesPriorities;
+      hasPriorities === undefined ? batch.placed?.count : batch.assumesPriorities;
     const rejected = assumptionOf(this.#sealed.peek() as PendingBatch);
     const mustStay = (batch: PendingBatch): boolean =>
       (assumptionOf(batch) !== rejected && batch.openAttempts > 0) ||
@@ -285,7 +285,7 @@ export class BatchQueue {
     const moving = batches.flatMap((from) => {
       assert(from.placed !== undefined, "after one batch of a topic, all can be repartitioned");
       // A batch without a count was sealed before its topic was used with `partition: "all"`.
-      const hasCount = from.placed.count !== undefined;
+      const hasCount = from.placed.count > 0;
       return decodeBatch(from.placed.plain).map((record, at) => {
         const choice = from.choices?.get(at);
         const isByKey = whole !== undefined && hasCount && from.chosen?.has(at) !== true;
@@ -648,6 +648,7 @@ export class BatchQueue {
     const target = mayMove
       ? withFields(destination.target, { partitionCount: count, assumesPriorities })
       : destination.target;
+    batch.assumesPriorities = assumesPriorities;
     batch.sequence = destination.sequence;
     const head = encodeProduceBatchHead(target, size, expectedOffset);
     if (expectedOffset !== undefined) {
@@ -660,12 +661,10 @@ export class BatchQueue {
       batch.message = this.#allocate(batch.bufferBytes);
       batch.message.set(head);
       builder.finishInto(batch.message, head.length, { stamp });
-      if (mayMove) {
-        batch.placed = { count, assumesPriorities, plain: batch.message.subarray(head.length) };
-      }
+      if (mayMove) batch.placed = { count: count ?? 0, plain: batch.message.subarray(head.length) };
     } else {
       const plain = builder.finish({ stamp });
-      if (mayMove) batch.placed = { count, assumesPriorities, plain };
+      if (mayMove) batch.placed = { count: count ?? 0, plain };
       void compressor
         .compress(plain, () => !batch.isSettled)
         .then((bytes) => {

@@ -50,10 +50,10 @@ export class Destination {
 type BatchResult = BatchResponse | Sent[];
 type Outcome = { readonly result: BatchResult } | { readonly error: ProglogError };
 
-/** What a batch states about its topic, for the leader to check. */
-interface StatedLayout {
-  readonly count: number | undefined;
-  readonly assumesPriorities: boolean | undefined;
+/** `Sent` exposes this type in the released declarations, so it must keep exactly these members. */
+interface Placement {
+  /** The partition count that the batch states for the leader to check, or 0 if it states none. */
+  readonly count: number;
   /** The uncompressed batch, kept so that its records can be repartitioned. */
   readonly plain: Uint8Array;
 }
@@ -78,7 +78,9 @@ export class PendingBatch {
   /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
   /** Set when the batch is sealed, if its topic is used with `partition: "all"` or with priorities. */
-  placed: StatedLayout | undefined;
+  placed: Placement | undefined;
+  /** What the sealed batch states about its topic's priorities, for the leader to check. */
+  assumesPriorities: boolean | undefined;
   /**
    * Each record's serial number, which preserves the order of the `send` calls if the records are repartitioned. A record
    * has none if it was added before its topic was used with `partition: "all"` or with priorities.
