@@ -1,6 +1,7 @@
 /** The memory plan of this process. All its servers and logs share one, because they share the memory. */
 import { totalmem } from "node:os";
 import { getEnvironmentData, setEnvironmentData } from "node:worker_threads";
+import { keepsFreedMemory } from "./allocator.ts";
 import { containerLimitBytes, readKernelFile } from "./cgroup.ts";
 import { oldSpaceFlagBytes, usableHeapBytes } from "./heap-size.ts";
 import { MEMORY_LIMIT_BYTES_MIN, planMemory } from "./memory-plan.ts";
@@ -11,6 +12,8 @@ import type { MemoryPlan } from "./memory-plan.ts";
  * recommendation for Node.
  */
 const TOLERATED_HEAP_FRACTION = 0.75;
+/** Below this limit, the budgets leave no room for the freed memory that glibc's allocator keeps. */
+const DEFAULT_ALLOCATOR_BYTES_MIN = 512 * 2 ** 20;
 /** The `setEnvironmentData` key through which worker threads receive the memory plan. */
 const PLAN_KEY = "proglog.memoryPlan";
 
@@ -65,6 +68,11 @@ export function memoryProblems(): string[] {
   if (limitBytes < MEMORY_LIMIT_BYTES_MIN) {
     problems.push(
       `the memory limit is ${limit}, so the server may run out of memory under load: raise memory-limit or the container's limit to at least ${inMiB(MEMORY_LIMIT_BYTES_MIN)} MiB`,
+    );
+  }
+  if (limitBytes < DEFAULT_ALLOCATOR_BYTES_MIN && keepsFreedMemory()) {
+    problems.push(
+      `glibc's allocator keeps freed memory, so a busy server can exceed its memory limit of ${limit}: start it with the variable MALLOC_MMAP_THRESHOLD_=131072, preload jemalloc, or raise the limit to ${inMiB(DEFAULT_ALLOCATOR_BYTES_MIN)} MiB`,
     );
   }
   if (settingBytes < Infinity && settingBytes > limitBytes) {

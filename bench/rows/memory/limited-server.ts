@@ -120,6 +120,12 @@ export class LimitedServer implements AsyncDisposable {
     return metricAt(this.address, name);
   }
 
+  /** Call it right after the start, because only the end of the server's output is kept. */
+  assertConfigured(): void {
+    const [warning] = /^.*memory\.misconfigured.*$/m.exec(this.#output) ?? [];
+    if (warning !== undefined) throw new Error(`a server may not fit into its limit:\n${warning}`);
+  }
+
   assertRunning(): void {
     if (this.#hasExited) throw new Error(`a server has exited:\n${this.#output}`);
   }

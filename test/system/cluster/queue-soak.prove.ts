@@ -112,6 +112,7 @@ async function until(what: string, holds: () => boolean | Promise<boolean>): Pro
 async function soak(folder: string): Promise<Figures> {
   await using cluster = new LimitedCluster(folder, LIMIT_MIB, []);
   await using client = await cluster.start();
+  for (const server of cluster.servers) server.assertConfigured();
   const queue = await client.queue<Data>("jobs", { retention: { ms: 60_000 } });
   const load = new Load(queue);
   await using worker = queue.work(load.handle, {

@@ -59,7 +59,9 @@ test("20 readers of the archive and a producer fit into 256 MiB, without any fla
   assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
   assert.equal(await metric(address, "memory_limit_bytes"), 256 * MiB);
   assert.ok((await metric(address, "memory_used_bytes")) > 30 * MiB);
-  assert.doesNotMatch(server.stderr, /memory.misconfigured|thread.failed/);
+  // This load fits even with glibc's default allocator, of which the server warns.
+  const others = server.stderr.replace(/^.*glibc's allocator.*$/m, "");
+  assert.doesNotMatch(others, /memory.misconfigured|thread.failed/);
 });
 
 test("a record that is larger than every cache reaches a lagging follower and a worker", async (t) => {
