@@ -8,6 +8,7 @@ import { decodeBatch } from "../../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../../src/clients/browser/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { Client, Topic } from "../../../src/clients/node/index.ts";
+import { keepsFreedMemory } from "../../../src/memory/allocator.ts";
 import { FETCH } from "../../../src/protocols/kafka/messages/index.ts";
 import { sortedPacksIn } from "../../fixtures/level-7.ts";
 import { packed } from "../../support/compressed.ts";
@@ -60,8 +61,11 @@ test("20 readers of the archive and a producer fit into 256 MiB, without any fla
   assert.equal(await metric(address, "memory_limit_bytes"), 256 * MiB);
   assert.ok((await metric(address, "memory_used_bytes")) > 30 * MiB);
   // This load fits even with glibc's default allocator, of which the server warns.
-  const others = server.stderr.replace(/^.*glibc's allocator.*$/m, "");
-  assert.doesNotMatch(others, /memory.misconfigured|thread.failed/);
+  const warnings = server.stderr.match(/^.*(memory.misconfigured|thread.failed).*$/gm) ?? [];
+  assert.deepEqual(
+    warnings.map((line) => /glibc's allocator/.exec(line)?.[0] ?? line),
+    keepsFreedMemory() ? ["glibc's allocator"] : [],
+  );
 });
 
 test("a record that is larger than every cache reaches a lagging follower and a worker", async (t) => {
