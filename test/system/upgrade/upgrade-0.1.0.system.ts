@@ -45,7 +45,12 @@ test("a cluster of 0.1.0 is upgraded, and can go back until it has a topic", asy
   const underLoad = async (name: string, work: (progress: Progress) => Promise<void>) => {
     const { addresses } = cluster;
     await using old = new VersionClient(released, addresses, `old client, ${name}`);
-    await using present = new VersionClient(PRESENT, addresses, `present client, ${name}`);
+    await using present = new VersionClient(
+      PRESENT,
+      addresses,
+      `present client, ${name}`,
+      released,
+    );
     const clients = [old, present];
     const before = await term();
     await work(async () => {

@@ -1,6 +1,7 @@
 /**
- * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME VERSION`. MODULE is
- * the compiled client of that version. Two versions cannot share a process, because both register the scheme `proglog`.
+ * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME VERSION NEIGHBOUR`. MODULE
+ * is the compiled client of that version, and NEIGHBOUR is the release that runs beside it. Two versions cannot share a
+ * process, because both register the scheme `proglog`.
  *
  * It appends and follows the log until it receives "finish". Then it compares its acknowledgements with the log. It
  * sends a message whenever all writers and the follower have advanced, and for each append with an unknown outcome. Any
@@ -24,7 +25,13 @@ const BREATH_MS = 20;
 /** The client says where it waits, before its reader leaves a silent server. */
 const LATE_MS = 25_000;
 
-const [module = "", addresses = "", name = "", version = ""] = process.argv.slice(2);
+const [module = "", addresses = "", name = "", version = "", neighbour = ""] =
+  process.argv.slice(2);
+/**
+ * A server of 0.1.0 or 0.2.0 can send a batch twice if two followers share its page cache, and the client then fails. A
+ * read with a limit bypasses that cache, so only the release's own client follows without one.
+ */
+const followLimit = ["0.1.0", "0.2.0"].includes(neighbour) ? { limit: 1_000_000_000 } : {};
 /** The newest call of the follower, as HTTP/2 has it. */
 let reading: { url: string; session: ClientHttp2Session; stream: ClientHttp2Stream } | undefined;
 /** Resolves when a reader of 0.1.0 is given up. */
@@ -117,7 +124,7 @@ async function follow(): Promise<void> {
 
 async function followWith(reader: typeof client, signal?: AbortSignal): Promise<void> {
   const from = followed.length === 0 ? "start" : followed.length;
-  for await (const record of reader.records({ from, follow: true, signal })) {
+  for await (const record of reader.records({ from, follow: true, signal, ...followLimit })) {
     assert.equal(record.offset, followed.length, "the stream has each offset once");
     followed.push(textOf(record));
     advanced("follower");
@@ -157,7 +164,7 @@ function watchStreams(): void {
  */
 async function onLate(): Promise<void> {
   const open = reading?.stream.closed === false ? reading : undefined;
-  const metrics = open === undefined ? "" : await (await fetch(`${open.url}/metrics`)).text();
+  const metrics = open === undefined ? "" : await metricsOf(open.url);
   const server = /^proglog_build_info.*\bversion="([^"]+)"/m.exec(metrics)?.[1];
   const state = {
     name,
@@ -174,6 +181,15 @@ async function onLate(): Promise<void> {
   const isAll010 = version === "0.1.0" && (open === undefined || server === "0.1.0");
   if (isAll010 && awaited.has("follower")) giveUp("given up");
   late.refresh();
+}
+
+/** Empty if the server is down, which must not hide the client's state. */
+async function metricsOf(url: string): Promise<string> {
+  try {
+    return await (await fetch(`${url}/metrics`)).text();
+  } catch {
+    return "";
+  }
 }
 
 process.on("message", (message) => {

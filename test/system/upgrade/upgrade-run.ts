@@ -107,7 +107,7 @@ export async function underLoad(
   await group.untilShared(...members);
   const changes = members.map((member) => member.changes);
   await using old = new VersionClient(released, addresses, `old client${suffix}`);
-  await using present = new VersionClient(PRESENT, addresses, `present client${suffix}`);
+  await using present = new VersionClient(PRESENT, addresses, `present client${suffix}`, released);
 
   const commits = (): number[] =>
     members.map(({ committed }) => [...committed.values()].reduce((sum, each) => sum + each, 0));

@@ -166,17 +166,25 @@ export class VersionClient implements AsyncDisposable {
   readonly #ended: Promise<void>;
   #finished: (() => void) | undefined;
 
-  constructor({ client, release = "" }: Version, addresses: readonly string[], name: string) {
+  /** `neighbour` is the release whose client and servers run beside this client. */
+  constructor(version: Version, addresses: readonly string[], name: string, neighbour?: Version) {
+    const { client, release = "" } = version;
     const program = join(import.meta.dirname, "upgrade-client.ts");
     const env = cleanEnvironment();
-    this.#child = fork(program, [client, addresses.join(","), name, release], { env });
+    const args = [client, addresses.join(","), name, release, neighbour?.release ?? ""];
+    this.#child = fork(program, args, { env, stdio: ["ignore", "inherit", "pipe", "ipc"] });
+    let output = "";
+    this.#child.stderr?.setEncoding("utf8").on("data", (text: string) => {
+      output += text;
+      process.stderr.write(text);
+    });
     this.#child.on("message", (what) => {
       if (what === "acknowledged") this.#acks.take();
       else if (what === "finished") this.#finished?.();
       else this.unknown += 1;
     });
-    this.#ended = once(this.#child, "exit").then(([code, signal]) => {
-      throw new Error(`the client ${name} ended with ${String(code ?? signal)}`);
+    this.#ended = once(this.#child, "close").then(([code, signal]) => {
+      throw new Error(`the client ${name} ended with ${String(code ?? signal)}:\n${output}`);
     });
     // Prevents an unhandled rejection before someone waits.
     this.#ended.catch(() => undefined);
@@ -189,13 +197,13 @@ export class VersionClient implements AsyncDisposable {
 
   /** Adds a pause between appends. */
   throttle(restMs: number): void {
-    this.#child.send(restMs);
+    this.#send(restMs);
   }
 
   /** Ends the appends, and resolves when the client has found all its records. */
   async finish(): Promise<void> {
     const finished = new Promise<void>((resolve) => (this.#finished = resolve));
-    this.#child.send("finish");
+    this.#send("finish");
     const late = once(AbortSignal.timeout(PATIENCE_MS), "abort").then(() => {
       throw new Error("the client does not end");
     });
@@ -207,5 +215,10 @@ export class VersionClient implements AsyncDisposable {
       this.#child.kill("SIGKILL");
     }
     await this.#ended.catch(() => undefined);
+  }
+
+  /** Ignores a closed channel, because `progress` and `finish` report why the client has ended. */
+  #send(message: number | "finish"): void {
+    this.#child.send(message, () => undefined);
   }
 }
