@@ -236,7 +236,8 @@ export interface WorkOptions<Data>
   readonly attempts?: number | undefined;
   /**
    * The delay after a failure, unless the job has its own `backoff`. A function returns milliseconds, up to 7 days.
-   * It is not called if the server rejects the jobs that a handler has added; the default applies then.
+   * An attempt also fails if the server rejects the jobs that its handler has added. The function is not called for
+   * such a failure, and the default delay applies.
    * @defaultValue 1 s to 5 min
    */
   readonly backoff?: Backoff | ((job: ActiveJob<Data>, error: Error) => number) | undefined;
