@@ -7,6 +7,7 @@ import { createInterface } from "node:readline";
 
 const DEBIAN = "/usr/lib/postgresql";
 const UNPRIVILEGED_ID = 65_534;
+const SHUTDOWN_MS = 10_000;
 
 /** Debian keeps the server's programs out of the PATH. */
 function pathOf(program) {
@@ -36,8 +37,12 @@ export async function startPostgres() {
   return {
     env: { PGHOST: folder, PGPORT: "5432", PGUSER: "test", PGDATABASE: "postgres" },
     async close() {
-      server.kill("SIGINT");
+      // `pool.end()` resolves before its connections have closed. SIGTERM waits for them, while SIGINT would make the
+      // pool emit an error.
+      server.kill("SIGTERM");
+      const timer = setTimeout(() => server.kill("SIGINT"), SHUTDOWN_MS);
       await ended;
+      clearTimeout(timer);
       rmSync(folder, { recursive: true });
     },
   };
