@@ -57,6 +57,8 @@ export class Merger {
   readonly #level: CommittedLevel;
   /** The estimated size of the live batches in each segment that this process has created by a merge. */
   readonly #mergedBytes = new WeakMap<Segment, number>();
+  /** The first inputs of merges that were discarded because this replica was behind. */
+  readonly #behind = new WeakSet<Segment>();
 
   constructor(deps: MergerDeps) {
     this.#deps = deps;
@@ -371,6 +373,7 @@ export class Merger {
     const isUnexplained = result.kind === "unproven" && !result.failure.wasRead;
     if (result.kind === "behind" || (isUnexplained && this.#mayBeBehind(cold))) {
       this.#leaveOut(cold, limits.mergeRetryMs);
+      this.#warnIfStillBehind(inputs[0] as Segment);
       return;
     }
     this.#leaveOut(inputs, limits.mergeRejectedRetryMs);
@@ -378,6 +381,19 @@ export class Merger {
     if (isUnexplained) {
       result.failure.alert(observer, "log", { file, writer: "merge", segments: inputs.length });
     }
+  }
+
+  /**
+   * Warns from the second attempt on, because a short lag is normal. A server that is cut off or removed never catches
+   * up, so its merge would otherwise fail forever in silence.
+   */
+  #warnIfStillBehind(first: Segment): void {
+    if (!this.#behind.has(first)) {
+      this.#behind.add(first);
+      return;
+    }
+    const reason = `${first.path("log")} cannot be merged yet, because another server has removed records and this server has not committed their removal: check that it is a member of the cluster and can reach the leader`;
+    this.#deps.options.observer.log("warn", "log.rewrite-failed", { reason });
   }
 
   /**

@@ -7,7 +7,7 @@ import { addTraffic, newLog, reopen, rigOf } from "../../../../test/log/sparse-r
 import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { appendBatch, DIRECTORY } from "../../../../test/log/workload.ts";
 import { decodeBatch, encodeBatch, ENTRY_TYPE, errorText, hasCode, silentObserver } from "#base";
-import type { Entry } from "#base";
+import type { Entry, Observer } from "#base";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
@@ -261,6 +261,32 @@ function putEmptied(rig: TransactionRig): number {
   rig.put(entry.type, withoutRemoved(entry, () => true).payload);
   return rig.log.lastIndex;
 }
+
+test("a merge that keeps waiting for the removal of emptied records logs a warning", async () => {
+  const warnings: string[] = [];
+  const observer: Observer = {
+    ...silentObserver,
+    log: (level, event, fields) => {
+      if (level === "warn") warnings.push(`${event}: ${String(fields?.["reason"])}`);
+    },
+  };
+  const { log } = await newLog({ observer });
+  const rig = rigOf(log);
+  const emptiedIndex = putEmptied(rig);
+  await addTraffic(rig, 30);
+  await log.retention.reclaim.run();
+  assert.equal(log.entries.isSparseAt(emptiedIndex), false);
+  assert.deepEqual(warnings, [], "a short lag is normal");
+
+  await log.retention.reclaim.run();
+  assert.match(warnings.splice(0).join(), /^log.rewrite-failed: .*01\.log cannot be merged yet/);
+
+  rig.removeBefore("emptied/0", 1);
+  await rig.commit();
+  await log.retention.reclaim.run();
+  assert.equal(log.entries.isSparseAt(emptiedIndex), true);
+  assert.deepEqual(warnings, []);
+});
 
 /** Commits the removal of the emptied batch during the next merge, and checks the skip entry that replaces it. */
 async function removeDuringMerge(disk: FaultDisk, rig: TransactionRig, emptiedIndex: number) {
