@@ -69,6 +69,32 @@ test("small groups in a row overwrite zeros, which are no part of the log's size
   assert.equal((await readAll(again)).values.length, GROUPS);
 });
 
+describe("the size of a preallocation follows the speed of the disk", () => {
+  /** The most zeros during a new series of groups, in which each fsync takes `syncMs`. */
+  async function mostZeroBytes(syncMs: number): Promise<number> {
+    const state = await busy({ segmentBytesMax: 16 * limits.zerosBytesMax });
+    const { disk, log, clock } = state;
+    await append(log, 1, limits.zerosBytesMin);
+    disk.onCall = ({ kind, path }) => {
+      if (kind === "sync" && path.endsWith(".log")) queueMicrotask(() => clock.advance(syncMs));
+    };
+    let mostBytes = 0;
+    for (let n = 0; n < 4 * GROUPS; n++) {
+      await append(log, 1, limits.zerosGroupBytesMax / 2);
+      mostBytes = Math.max(mostBytes, zeroBytes(state));
+    }
+    return mostBytes;
+  }
+
+  test("a slow disk gets the smallest", async () => {
+    assert.equal(await mostZeroBytes(2 * limits.zerosWriteMs), limits.zerosBytesMin);
+  });
+
+  test("a fast disk gets the largest", async () => {
+    assert.equal(await mostZeroBytes(1), limits.zerosBytesMax);
+  });
+});
+
 describe("the zeros are cut durably, and their descriptor is closed", () => {
   const ends: Record<string, (state: Busy) => Promise<unknown>> = {
     "when the log is idle": ({ clock }) => {

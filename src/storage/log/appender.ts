@@ -493,7 +493,9 @@ export class Appender {
     const { clock, observer } = this.#options;
     const startedAt = clock.monotonic();
     await durably(sync);
-    observer.measure("log_fsync_duration_seconds", (clock.monotonic() - startedAt) / 1_000);
+    const durationMs = clock.monotonic() - startedAt;
+    this.#zeros.synced(durationMs);
+    observer.measure("log_fsync_duration_seconds", durationMs / 1_000);
   }
 
   #scheduleIdleWork(): void {

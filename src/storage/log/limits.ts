@@ -73,6 +73,8 @@ export const zerosGroupBytesMax: number = 64 * KiB;
 /** Bounds on the zeros that are preallocated in one write. That write delays the append that triggers it. */
 export const zerosBytesMin: number = 64 * KiB;
 export const zerosBytesMax: number = 1 * MiB;
+/** Within those bounds, a preallocation is only as large as the disk can write in this time. */
+export const zerosWriteMs = 25;
 
 /**
  * The maximum number of entries between two rows of the offset index. Spacing rows only by bytes is not enough, because

@@ -30,6 +30,10 @@ export class ZerosAhead {
   /** The file position at which the preallocated zeros end, or 0 if there are none. */
   #end = 0;
   #writer: DurableWriter | undefined;
+  /** The zeros that the next fsync will write. */
+  #unsyncedBytes = 0;
+  /** What the disk can write in `zerosWriteMs`, judging by the previous preallocation of this series. */
+  #affordableBytes = 0;
 
   constructor(deps: ZerosAheadDeps) {
     this.#deps = deps;
@@ -55,8 +59,10 @@ export class ZerosAhead {
    */
   async extend(file: DiskFile, position: number): Promise<void> {
     if (this.#groups < limits.zerosAfterGroups || !this.#hasSpace) return;
-    // Preallocate in proportion to the bytes written so far, so that a short burst wastes little.
-    const wanted = Math.max(2 * this.#groupBytes, limits.zerosBytesMin);
+    // Preallocate in proportion to the bytes written so far, so that a short burst wastes little. All appends wait for
+    // the zeros, so a slow disk gets fewer.
+    const usefulBytes = Math.min(2 * this.#groupBytes, this.#affordableBytes);
+    const wanted = Math.max(usefulBytes, limits.zerosBytesMin);
     const bytes = Math.min(wanted, limits.zerosBytesMax, this.#deps.segmentBytesMax - position);
     if (bytes <= 0) return;
     this.#writer ??= await file.openDurable?.().catch(() => undefined);
@@ -69,12 +75,20 @@ export class ZerosAhead {
     this.#end = Math.max(this.#end, position + bytes);
     try {
       await file.write(zeros.subarray(0, bytes), position);
+      this.#unsyncedBytes = bytes;
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       // The disk is too full to preallocate. The entries themselves were already written, so the append need not fail.
       this.rest();
       await this.cut(file, position);
     }
+  }
+
+  /** Call this after each fsync of the file, with its duration. */
+  synced(durationMs: number): void {
+    if (this.#unsyncedBytes === 0) return;
+    this.#affordableBytes = Math.floor((this.#unsyncedBytes * limits.zerosWriteMs) / durationMs);
+    this.#unsyncedBytes = 0;
   }
 
   /** Truncates the zeros after `sizeBytes`. Returns true if there were any, in which case the caller must fsync. */
@@ -91,6 +105,7 @@ export class ZerosAhead {
   rest(): void {
     this.#groups = 0;
     this.#groupBytes = 0;
+    this.#affordableBytes = 0;
   }
 
   /**
