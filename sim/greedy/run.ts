@@ -136,10 +136,14 @@ class Trial {
     this.mayJoin = false;
     joiner.throttleDisk(JOINER_SPEED * bytesPerSecond);
     await load.run(this.#play, DISCOVERY_MS_MAX, () => fleet.members().includes(joiner));
-    const copyMs = (1_000 * leader.disk.usedBytes) / (JOINER_SPEED * bytesPerSecond);
-    const limitMs = Math.round(JOIN_MS + JOIN_FACTOR * copyMs);
     const isVoter = (): boolean =>
       leader.status?.configuration.voters.some(({ name }) => name === joiner.name) === true;
+    // A joiner slows nothing until it has acknowledged entries, which takes seconds if the first message is large. The
+    // log that it must copy grows freely until then.
+    const isPaced = (): boolean => Number.isFinite(leader.replica?.consensus.joinPace.creditBytes);
+    await load.run(this.#play, JOIN_MS, () => isPaced() || isVoter());
+    const copyMs = (1_000 * leader.disk.usedBytes) / (JOINER_SPEED * bytesPerSecond);
+    const limitMs = Math.round(JOIN_MS + JOIN_FACTOR * copyMs);
     await load.run(this.#play, limitMs, isVoter);
     if (fleet.violations.length > 0) return;
     load.expect("F7", isVoter(), `${joiner.name} is no voter after ${limitMs} ms`);

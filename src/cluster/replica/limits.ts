@@ -44,7 +44,8 @@ export const commitProbeLatencies = 40;
 
 /**
  * The bytes that the leader may append for each byte that a joining server stores. While the server is behind, the gap
- * closes at a third of its speed, so it joins at most three times slower than in an idle cluster.
+ * closes at a third of its speed, so from its first acknowledgement on, it copies at most three times slower than in an
+ * idle cluster.
  */
 export const joinGainBehind: number = 2 / 3;
 export const joinGainCaughtUp: number = 3 / 2;
