@@ -43,6 +43,13 @@ async function followerOf(cluster: ClusterProcesses): Promise<number> {
   return ((await cluster.leader()) + 1) % cluster.count;
 }
 
+/** `describeTopic()` may ask a follower that does not have another client's append yet. */
+function endsOf(client: Client, name: string): Promise<number[]> {
+  const endOf = async (partition: number): Promise<number> =>
+    (await client.topic(name, { partition }).offsets({ consistency: "linearizable" })).next;
+  return Promise.all([0, 1, 2].map(endOf));
+}
+
 async function appendEverywhere(cluster: ClusterProcesses, release: Version, prefix: string) {
   await using admin = connect(cluster.addresses.join(","));
   for (const [at, address] of cluster.addresses.entries()) {
@@ -61,12 +68,7 @@ async function appendEverywhere(cluster: ClusterProcesses, release: Version, pre
         const client = await open();
         await using _closing = Symbol.asyncDispose in client ? client : undefined;
         await append(client, name);
-        const { partitions } = await admin.describeTopic(name);
-        assert.deepEqual(
-          partitions.map(({ next }) => next),
-          [0, 1, 0],
-          name,
-        );
+        assert.deepEqual(await endsOf(admin, name), [0, 1, 0], name);
       }
     }
   }
