@@ -43,7 +43,7 @@ RUN ["/nodejs/bin/node", "/app/dist/cli/main.js", "agent", "--help"]
 # cosign verify gcr.io/distroless/nodejs26-debian13:nonroot --certificate-oidc-issuer https://accounts.google.com \
 #   --certificate-identity keyless@distroless.iam.gserviceaccount.com
 FROM gcr.io/distroless/nodejs${NODE_MAJOR}-debian13:nonroot
-ARG VERSION=0.9.0-dev
+ARG VERSION=0.10.0-dev
 ARG REVISION=
 ARG CREATED=
 LABEL org.opencontainers.image.title="proglog" \

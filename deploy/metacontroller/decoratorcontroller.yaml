@@ -53,7 +53,7 @@ spec:
       containers:
         - name: hook
           # Replace this with the image that you have built for the chart.
-          image: registry.invalid/proglog:0.9.0-dev
+          image: registry.invalid/proglog:0.10.0-dev
           command: [/nodejs/bin/node, /hook/hook.ts]
           ports: [{ name: http, containerPort: 8080 }]
           securityContext:

@@ -3,8 +3,8 @@ kind: Certificate
 metadata:
   name: proglog-0
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -39,8 +39,8 @@ kind: Certificate
 metadata:
   name: proglog-1
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -75,8 +75,8 @@ kind: Certificate
 metadata:
   name: proglog-2
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -111,8 +111,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -149,7 +149,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: registry.invalid/proglog:0.9.0-dev
+      image: registry.invalid/proglog:0.10.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -191,8 +191,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -211,8 +211,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -234,8 +234,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -263,8 +263,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -292,8 +292,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -321,8 +321,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -352,8 +352,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -365,8 +365,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -434,7 +434,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: registry.invalid/proglog:0.9.0-dev
+          image: registry.invalid/proglog:0.10.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

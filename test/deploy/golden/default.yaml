@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -45,7 +45,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: registry.invalid/proglog:0.9.0-dev
+      image: registry.invalid/proglog:0.10.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -95,8 +95,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -115,8 +115,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -138,8 +138,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -169,8 +169,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -182,8 +182,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -251,7 +251,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: registry.invalid/proglog:0.9.0-dev
+          image: registry.invalid/proglog:0.10.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -41,7 +41,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: registry.invalid/proglog:0.9.0-dev
+      image: registry.invalid/proglog:0.10.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -83,8 +83,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -103,8 +103,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -126,8 +126,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -157,8 +157,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -170,8 +170,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -241,7 +241,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: registry.invalid/proglog:0.9.0-dev
+          image: registry.invalid/proglog:0.10.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

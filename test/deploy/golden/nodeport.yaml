@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -42,7 +42,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: registry.invalid/proglog:0.9.0-dev
+      image: registry.invalid/proglog:0.10.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -68,8 +68,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -88,8 +88,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -115,8 +115,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -144,8 +144,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -173,8 +173,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -202,8 +202,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -236,8 +236,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -249,8 +249,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -318,7 +318,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: registry.invalid/proglog:0.9.0-dev
+          image: registry.invalid/proglog:0.10.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

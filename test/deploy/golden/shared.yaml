@@ -3,8 +3,8 @@ kind: Certificate
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -38,8 +38,8 @@ kind: Certificate
 metadata:
   name: proglog-client
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -69,8 +69,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -104,7 +104,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: registry.invalid/proglog:0.9.0-dev
+      image: registry.invalid/proglog:0.10.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -146,8 +146,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -166,8 +166,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -189,8 +189,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -220,8 +220,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -233,8 +233,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.9.0-dev
-    app.kubernetes.io/version: 0.9.0-dev
+    helm.sh/chart: proglog-0.10.0-dev
+    app.kubernetes.io/version: 0.10.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -299,7 +299,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: registry.invalid/proglog:0.9.0-dev
+          image: registry.invalid/proglog:0.10.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent
