@@ -3,7 +3,9 @@ import { getEventListeners } from "node:events";
 import { describe, test } from "node:test";
 import { onAbort } from "./abort.ts";
 import { type Clock, systemClock } from "./clock.ts";
-import { backoffMs, pause, sleep, within } from "./waiting.ts";
+import { AssertionError } from "./assert.ts";
+import { ProglogError } from "./errors.ts";
+import { backoffMs, detach, pause, sleep, within } from "./waiting.ts";
 
 function clockWith(timers: Set<() => void>): Clock {
   const after = (_ms: number, callback: () => void): (() => void) => {
@@ -60,4 +62,18 @@ test("a backoff doubles from its minimum to its maximum", () => {
   const delays = [0, 1, 2, 3, 4, 5_000].map((failures) => backoffMs(failures, 100, 500));
   assert.deepEqual(delays, [100, 100, 200, 400, 500, 500]);
   assert.equal(backoffMs(5_000, 0, 500), 0);
+});
+
+test("detached work ends quietly with a ProglogError, and leaves a bug unhandled", async (t) => {
+  /** The promise whose rejection the process would see. */
+  const outcomeOf = (error: Error): Promise<unknown> | undefined => {
+    const work = Promise.reject(error);
+    const { mock } = t.mock.method(work, "catch");
+    detach(work);
+    return mock.calls[0]?.result ?? assert.fail("the work has no handler");
+  };
+  await outcomeOf(new ProglogError("UNKNOWN_LOG", "there is no topic"));
+  for (const bug of [new AssertionError("broken"), new TypeError("undefined")]) {
+    await assert.rejects(async () => outcomeOf(bug), bug);
+  }
 });

@@ -1,5 +1,6 @@
 import { onAbort, throwIfAborted } from "./abort.ts";
 import { type Clock, foregroundClock } from "./clock.ts";
+import { ProglogError } from "./errors.ts";
 import { timerMsMax } from "./limits.ts";
 
 /** Resolves after `ms`, or as soon as the signal is aborted. Never rejects. */
@@ -65,4 +66,17 @@ export function backoffMs(failures: number, msMin: number, msMax: number): numbe
 export function keepAlive(): () => void {
   const timer = setInterval(() => undefined, timerMsMax);
   return () => clearInterval(timer);
+}
+
+/**
+ * Lets `work` continue although no caller waits for it. During any `await`, its topic or group can be deleted, or the
+ * leadership can end. A `ProglogError` therefore ends only the work, which must reset its own state in a `finally`.
+ * Any other rejection is a bug, and crashes the process. Does nothing if `work` is not a promise.
+ */
+export function detach(work: unknown): void {
+  if (work instanceof Promise) work.catch(rethrowBug);
+}
+
+function rethrowBug(error: unknown): void {
+  if (!(error instanceof ProglogError)) throw error;
 }

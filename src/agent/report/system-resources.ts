@@ -1,6 +1,6 @@
 /** The resources that a server can run out of, other than disk space and memory. */
 import { readdir, statfs } from "node:fs/promises";
-import { isOutOfDescriptors, systemClock } from "#base";
+import { detach, isOutOfDescriptors, systemClock } from "#base";
 import { descriptorsMax } from "#cluster/transport";
 import * as limits from "../limits.ts";
 
@@ -31,13 +31,13 @@ export class SystemProbe {
   async read(): Promise<SystemResources> {
     await (this.#running ??= new Promise((resolve) => {
       const cancel = systemClock.after(limits.systemProbeWaitMs, resolve);
-      void Promise.all([inodesOf(this.#dataDir), ownDescriptors()]).then(
-        ([inodes, descriptors]) => {
+      detach(
+        Promise.all([inodesOf(this.#dataDir), ownDescriptors()]).then(([inodes, descriptors]) => {
           cancel();
           this.#last = { inodes, descriptors };
           this.#running = undefined;
           resolve();
-        },
+        }),
       );
     }));
     return this.#last;

@@ -3,7 +3,7 @@
  * consumer groups are stored this way. Each new leader loads the state from that topic. The leader also reloads it
  * after a failure, because the in-memory state may then contain changes that were never committed.
  */
-import { batchEndOffset, onAbort, ProglogError, sleep, withFetches } from "#base";
+import { batchEndOffset, detach, onAbort, ProglogError, sleep, withFetches } from "#base";
 import type { Clock } from "#base";
 import * as limits from "./limits.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
@@ -109,7 +109,7 @@ export class LeaderState<State> {
     const { topics, notLeader } = this.#options;
     if (this.#session?.isLeading() === false) this.#end(notLeader());
     const mayBegin = topics.isLeading && !this.#isClosed && this.#cancelPause === undefined;
-    if (this.#session === undefined && mayBegin) void this.#begin(delayMs);
+    if (this.#session === undefined && mayBegin) detach(this.#begin(delayMs));
   }
 
   close(): void {

@@ -2,6 +2,7 @@
 import {
   deadTopicOf,
   DEFAULT_TOPIC,
+  detach,
   expiryOf,
   isCompressed,
   mayExpire,
@@ -206,7 +207,7 @@ export class DeadTopics {
     if (change === undefined) return;
     created.isChanging = true;
     // After a failure, the next sweep tries again.
-    void change.catch(failureOf).then(() => (created.isChanging = false));
+    detach(change.catch(failureOf).then(() => (created.isChanging = false)));
   }
 
   #keep(topic: TopicState, { topicId }: Group): Promise<void> | undefined {

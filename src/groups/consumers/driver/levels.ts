@@ -1,4 +1,5 @@
 /** Raises the log's feature level for the groups. Below some levels they work too, but keep some state only in memory. */
+import { detach } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { Topics } from "#server/service";
@@ -39,10 +40,10 @@ export class UnstoredState {
     if (wantedLevel === 0 || this.#rewriter.isRunning) return;
     if (featureLevel >= wantedLevel) {
       context.wantedLevel = 0;
-      void this.#rewriter.start();
+      detach(this.#rewriter.start());
     } else if (nowMs >= this.#riseAtMs) {
       this.#riseAtMs = nowMs + limits.levelRetryMs;
-      void tryLevel(this.#topics, wantedLevel, "the state of a job").then(this.#requestRound);
+      detach(tryLevel(this.#topics, wantedLevel, "the state of a job").then(this.#requestRound));
     }
   }
 }

@@ -1,4 +1,4 @@
-import { Deferred } from "#base";
+import { Deferred, detach } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -68,7 +68,7 @@ export class StateRewriter {
     }
     const { groupShares, partitionShares, context } = this.#core;
     const values = groupShares.total + partitionShares.total + context.lanes.total;
-    if (this.#log.growth.isRewriteDue(values * limits.storedValueBytes)) void this.start();
+    if (this.#log.growth.isRewriteDue(values * limits.storedValueBytes)) detach(this.start());
   }
 
   close(): void {

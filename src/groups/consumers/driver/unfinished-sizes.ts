@@ -4,7 +4,7 @@
  *
  * Sizes are not stored, and are looked up only when a backlog needs them, so other topics pay nothing.
  */
-import { ProglogError } from "#base";
+import { detach, ProglogError } from "#base";
 import { wantedBelow } from "#groups/consumers/core";
 import type { Found, Source } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
@@ -64,7 +64,7 @@ export class UnfinishedSizes {
     const averageBytes = sizes.size === 0 ? undefined : bytes / sizes.size;
     const validUntilMs = nowMs + Math.floor(offsets.length / limits.sizedRecordsPerMs);
     this.#keep(source, { sizes, averageBytes, validUntilMs });
-    if (missing.length > 0 && nowMs >= this.#readAtMs) void this.#read(source, log, missing);
+    if (missing.length > 0 && nowMs >= this.#readAtMs) detach(this.#read(source, log, missing));
     return averageBytes;
   }
 

@@ -1,4 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { detach } from "#base";
 import type { Isolation } from "#base";
 import type { Account, PartitionReader } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
@@ -123,7 +124,7 @@ export class ReadAhead {
     this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
     if (!isPlanned) return;
     this.#waiting.add(range);
-    if (!this.#isReading) void this.#readWaiting();
+    if (!this.#isReading) detach(this.#readWaiting());
   }
 
   /** Makes room in `#ranges` by removing one range that a fetch has already used. Returns false if there is none. */

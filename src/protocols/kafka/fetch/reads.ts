@@ -1,4 +1,4 @@
-import { assert, batchSizeAt, onAbort } from "#base";
+import { assert, batchSizeAt, detach, onAbort } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { RequestOf } from "../api.ts";
 import { epochError } from "../call.ts";
@@ -289,7 +289,7 @@ export class FetchReads {
     this.#droppedBytes += read.skippedBytes;
     if (read.cold !== undefined) {
       this.#fetching ??= new AbortController();
-      void read.fetchCold(this.#call.sender, this.#fetching.signal).then(() => this.#wake?.());
+      detach(read.fetchCold(this.#call.sender, this.#fetching.signal).then(() => this.#wake?.()));
     }
     const [first] = batches;
     if (first === undefined) return 0;

@@ -2,6 +2,7 @@ import {
   assert,
   batchBaseOffset,
   batchEndOffset,
+  detach,
   isCompressed,
   ProglogError,
   Semaphore,
@@ -247,7 +248,7 @@ export class LargeBatches {
     this.#batchStuckAtMs = undefined;
     order.shift();
     this.#waiting.delete(large);
-    void this.#load(large);
+    detach(this.#load(large));
   }
 
   /**

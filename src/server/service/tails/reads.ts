@@ -1,3 +1,4 @@
+import { detach } from "#base";
 import type { Semaphore, Sharer } from "#base";
 import { readQueueOf } from "../read-queue.ts";
 import type { PartitionReader } from "../topics.ts";
@@ -97,13 +98,13 @@ export class TailReads {
     const queue = readQueueOf(sender, this.#log);
     const wait = this.#slots.acquire(queue);
     if (wait === undefined) this.#begin(read, queue);
-    else void wait.then(() => this.#begin(read, queue));
+    else detach(wait.then(() => this.#begin(read, queue)));
   }
 
   #begin(read: TailRead, sender: Sharer): void {
     if (read.holder === undefined && read.waiting.size > 0) {
       read.holder = sender;
-      void this.#perform(read);
+      detach(this.#perform(read));
       return;
     }
     if (read.holder === undefined && this.#byOffset.get(read.offset) === read) {

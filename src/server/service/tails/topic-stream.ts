@@ -1,4 +1,4 @@
-import { assert } from "#base";
+import { assert, detach } from "#base";
 import type { ColdRead, ProglogError, Sharer } from "#base";
 import { failureOf } from "../failures.ts";
 import type { PartitionReader } from "../topics.ts";
@@ -227,7 +227,7 @@ export class WholeTopicStream implements ChangeListener {
   #next(): void {
     if (this.#visit !== undefined) return;
     const [cold] = this.#cold;
-    if (cold !== undefined && this.#fetch === undefined) void this.#fetchFor(...cold);
+    if (cold !== undefined && this.#fetch === undefined) detach(this.#fetchFor(...cold));
     const [partition] = this.#fetch?.isDone === true ? [this.#fetch.partition] : this.#queue;
     if (partition === undefined) {
       this.#sink.onIdle?.();

@@ -1,4 +1,4 @@
-import { Deque, JOB_ROWS_PARTITION, ownerOfDelayed, ProglogError } from "#base";
+import { Deque, detach, JOB_ROWS_PARTITION, ownerOfDelayed, ProglogError } from "#base";
 import type { Shares, Room, Semaphore, TopicState } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
@@ -180,7 +180,8 @@ export class DelayedTopic {
     const hasRoom = (): boolean => jobRoom.admitsRebuilt(this, rows);
     const room = { rowsMax: jobRoom.rowsMax, hasRoom, onResize };
     const storage = { deps, reader, reads, owner, signal, records };
-    const rows: JobRows = new JobRows({ ...storage, ...room, host, topic: this.source, endings });
+    const source = { topic: this.source, exists: () => this.exists, endings };
+    const rows: JobRows = new JobRows({ ...storage, ...room, ...source, host });
     jobRoom.enter(rows, this);
     return rows;
   }
@@ -192,12 +193,14 @@ export class DelayedTopic {
   #start(task: Task, run: () => Promise<void>): void {
     if (this.#running.has(task)) return;
     this.#running.add(task);
-    void run()
-      .catch((caught: unknown) => this.#failed(failureOf(caught)))
-      .then(() => {
-        this.#running.delete(task);
-        this.advance();
-      });
+    detach(
+      run()
+        .catch((caught: unknown) => this.#failed(failureOf(caught)))
+        .then(() => {
+          this.#running.delete(task);
+          this.advance();
+        }),
+    );
   }
 
   /**

@@ -1,4 +1,4 @@
-import { limitError, Shares, TableUsage } from "#base";
+import { detach, limitError, Shares, TableUsage } from "#base";
 import { memoryPlan } from "#memory";
 import { failureOf } from "#server/service";
 import type { Attachment, Attachments } from "../attachments.ts";
@@ -102,7 +102,9 @@ export class JobRoom {
       unfinished <= steps.count * limits.reviewsPerManualStep ||
       nextMs - steps.firstAtMs > limits.partlyReviewedMsMax;
     if (isFull) this.#manualSteps = undefined;
-    for (const { reviews } of usable) {
+    for (const rows of usable) {
+      if (!this.#isUsable(rows)) continue;
+      const { reviews } = rows;
       if (isFull) reviews.noteAll();
       else reviews.reviewOldest(limits.manualStepMissesMax);
       await reviews.sort();
@@ -114,8 +116,8 @@ export class JobRoom {
     if (this.#byId.size === 0) return;
     for (const { topicId } of groups) {
       const rows = this.#byId.get(topicId);
-      if (rows?.isLoaded !== true) continue;
-      void rows.letters.pending();
+      if (rows === undefined || !this.#isUsable(rows)) continue;
+      detach(rows.letters.pending());
       rows.reviews.reviewOvertaken();
       if (rows.reviews.hasUnsaved) this.#unsaved.add(rows);
     }
@@ -131,7 +133,7 @@ export class JobRoom {
   sweep(): void {
     for (const rows of this.#topics.keys()) {
       if (!this.#isUsable(rows)) continue;
-      void rows.letters.pending();
+      detach(rows.letters.pending());
       if (rows.size === 0) continue;
       rows.reviews.sweep();
       this.#swept.add(rows);

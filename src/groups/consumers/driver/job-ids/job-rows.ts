@@ -1,4 +1,4 @@
-import { batchEndOffset, isEmptiedBatch, ProglogError, RecordCursor } from "#base";
+import { batchEndOffset, detach, isEmptiedBatch, ProglogError, RecordCursor } from "#base";
 import type { RecordInput } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
@@ -87,7 +87,7 @@ export class JobRows implements AttachmentIndex {
       this.account();
     }
     this.isLoaded = true;
-    if (!this.reviews.reviewOldest()) void this.reviews.catchUp();
+    if (!this.reviews.reviewOldest()) detach(this.reviews.catchUp());
     records.notify();
   }
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { Deferred } from "#base";
 import * as driverLimits from "../limits.ts";
 import { later, send } from "../testing/delays.ts";
@@ -7,8 +7,10 @@ import { addJob, CALLER, die } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import { GroupEndings } from "./group-endings.ts";
+import { JobRoom } from "./job-room.ts";
 import { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
+import { RedrivenLetters } from "./redriven-letters.ts";
 
 const withRoomFor = (jobIdsMax: number) => ({ delayLimits: { ...driverLimits.delays, jobIdsMax } });
 
@@ -148,4 +150,61 @@ test("while jobs keep dying in a full table, the oldest dead ids give way", (t) 
     await sweep(rig);
     assert.ok(reading.mock.callCount() > 0, "the new deaths are not sorted yet");
     assert.equal(await statesOf(rig, "old0", "old13", "a0"), "unknown dead dead");
+  }));
+
+/** Deletes the topic, which the leader notices only at its next sweep. Returns the topic's rows. */
+async function deleteAfter(t: TestContext, rig: Rig, prepare: () => Promise<unknown>) {
+  const { mock } = t.mock.method(JobRows.prototype, "add");
+  await prepare();
+  await rig.deleteTopic(KEY.topic);
+  return mock.calls[0]?.this as JobRows;
+}
+
+test("sorting ends if the topic is deleted while its dead letters are read", (t) =>
+  withRig(async (rig) => {
+    const read = new Deferred<boolean>();
+    const reading = t.mock.method(GroupEndings.prototype, "readLetters", () => read.promise);
+    const rows = await deleteAfter(t, rig, async () => {
+      await addJob(rig, "a");
+      await die(rig);
+      await sweep(rig);
+    });
+    assert.equal(reading.mock.callCount(), 1);
+    const reviews = t.mock.method(rows.endings, "of");
+    read.resolve(true);
+    await rows.reviews.sort();
+    assert.equal(reviews.mock.callCount(), 0);
+  }));
+
+test("catching up ends if the topic is deleted between two turns", (t) =>
+  withRig(async (rig) => {
+    const rows = await deleteAfter(t, rig, async () => {
+      await addJob(rig, "a");
+      await rig.leaseOne({ waitMs: 30_000 });
+      await sweep(rig);
+    });
+    const reviews = t.mock.method(rows.endings, "of");
+    await rows.reviews.catchUp();
+    assert.equal(reviews.mock.callCount(), 0);
+  }));
+
+test("a commit or a manual clock's step reviews no rows of a topic that was deleted meanwhile", (t) =>
+  withRig(async (rig) => {
+    const { mock } = t.mock.method(JobRoom.prototype, "enter");
+    const read = new Deferred<void>();
+    let step: Promise<void> | undefined;
+    const rows = await deleteAfter(t, rig, async () => {
+      await addJob(rig, "a");
+      await rig.leaseOne({ waitMs: 30_000 });
+      await sweep(rig);
+      const pending = t.mock.method(RedrivenLetters.prototype, "pending", () => read.promise);
+      step = rig.consumers.noteEndedJobs(rig.clock.now());
+      await rig.until(() => pending.mock.callCount() > 0);
+    });
+    const overtaken = t.mock.method(rows.reviews, "reviewOvertaken");
+    const { this: room, arguments: entered } = mock.calls[0] ?? assert.fail();
+    (room as JobRoom).committed([{ topicId: entered[1].source.id }]);
+    assert.equal(overtaken.mock.callCount(), 0);
+    read.resolve();
+    await step;
   }));

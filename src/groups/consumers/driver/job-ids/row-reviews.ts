@@ -3,6 +3,7 @@
  * what the row's last *review* found. Reviews go from the oldest row to the newest, so the lists of ended jobs are in
  * the order in which those ended, which is also the order of eviction.
  */
+import { detach } from "#base";
 import { failureOf } from "#server/service";
 import { type Dependencies, nextTurn } from "../options.ts";
 import type { Ending, JobEndings } from "./job-endings.ts";
@@ -34,7 +35,8 @@ export interface ReviewsOptions {
   readonly endingAt: (slot: number) => Ending;
   /** The number of rows that fit into memory. */
   readonly rowsMax: number;
-  readonly signal: AbortSignal;
+  /** False once the topic is deleted or the leadership has ended. Check it after each `await`: a review would throw. */
+  readonly exists: () => boolean;
   readonly onChange: () => void;
 }
 
@@ -130,10 +132,10 @@ export class RowReviews {
 
   /** Repeats `reviewOldest` in later turns until it is done. Concurrent callers share the work. */
   catchUp(): Promise<void> {
-    const { deps, signal } = this.#options;
+    const { deps, exists } = this.#options;
     const run = async (): Promise<void> => {
       do await nextTurn(deps);
-      while (!signal.aborted && !this.reviewOldest());
+      while (exists() && !this.reviewOldest());
     };
     return (this.#catchingUp ??= run().finally(() => (this.#catchingUp = undefined)));
   }
@@ -151,18 +153,21 @@ export class RowReviews {
     const { table } = this;
     const count = Math.max(limits.sweptRowsMin, Math.ceil(table.size * limits.sweptRowsFraction));
     if (this.#catchingUp !== undefined) return;
-    if (!this.reviewOldest(Math.min(count, limits.reviewMissesMax))) return void this.catchUp();
+    if (!this.reviewOldest(Math.min(count, limits.reviewMissesMax))) {
+      detach(this.catchUp());
+      return;
+    }
     this.reviewFurther(count);
     // The pass runs downwards, so that a removal cannot move a row out of its way.
     const isOver = this.#timeLimit();
     let slot = Math.min(this.#sweptTo || table.size, table.size);
     for (let done = 1; done <= count && slot > 0; done++) {
-      if (table.listOf(--slot) !== UNFINISHED) void this.#review(slot);
+      if (table.listOf(--slot) !== UNFINISHED) detach(this.#review(slot));
       if (done % limits.reviewsPerClockRead === 0 && isOver()) break;
     }
     this.#sweptTo = slot;
     this.#options.onChange();
-    void this.sort();
+    detach(this.sort());
   }
 
   /** For a manual clock: reviews all jobs that can end. */
@@ -210,7 +215,7 @@ export class RowReviews {
     const step = (count: number): number => Math.min(count, limits.removedRowsPerStep);
     const spare = this.#removable([GONE, ENDED], step(excess));
     if (spare.length > 0) return spare;
-    void this.sort();
+    detach(this.sort());
     // Each unsorted row may turn out to be less useful than a dead id. Waiting for them must not exhaust the memory.
     const unsorted = this.table.sizeOf(LOADED) + this.spareCount;
     const sure = this.#removable([DEAD, FOLLOWED], step(excess - unsorted));
@@ -253,7 +258,7 @@ export class RowReviews {
     for (let done = 1, misses = 0; slot !== NONE; done++) {
       const current = slot;
       slot = table.after(current);
-      void this.#review(current, true);
+      detach(this.#review(current, true));
       if (table.listOf(current) === list && ++misses === missesMax) return missed ?? slot;
       if (isOver === undefined || done % limits.reviewsPerClockRead !== 0) continue;
       if (done >= limits.reviewedRowsMax || isOver()) break;
@@ -325,7 +330,7 @@ export class RowReviews {
   }
 
   async #sort(): Promise<void> {
-    const { deps, endings, endingAt, signal, onChange } = this.#options;
+    const { deps, endings, endingAt, exists, onChange } = this.#options;
     const { table } = this;
     let left = table.sizeOf(UNSURE);
     let isRead = false;
@@ -333,14 +338,14 @@ export class RowReviews {
       isRead = (await endings.readLetters().catch(failureOf)) === true;
       if (!isRead) this.#nextReadAtMs = deps.clock.monotonic() + limits.letterReadPauseMs;
     }
-    while (left > 0 && table.sizeOf(UNSURE) > 0 && !signal.aborted) {
+    while (left > 0 && table.sizeOf(UNSURE) > 0 && exists()) {
       const isOver = this.#timeLimit();
       for (const slot of table.slotsOf(UNSURE, Math.min(left, limits.reviewedRowsMax))) {
         const found = endingAt(slot);
         // The letters that are still unread belong to later jobs. If the read has failed, any job may be dead.
         const isDead = found === "dead" || (found !== "ended" && !isRead);
         table.move(slot, this.#listOfEnded(slot, isDead ? "dead" : "ended"), table.sinceMs(slot));
-        if (found === "unfinished" || found === "gone") void this.#review(slot);
+        if (found === "unfinished" || found === "gone") detach(this.#review(slot));
         if (--left % limits.reviewsPerClockRead === 0 && isOver()) break;
       }
       onChange();
