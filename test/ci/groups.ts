@@ -6,6 +6,7 @@ export const ALWAYS: readonly string[] = [
   "sim/storms.deep.test.ts",
   "test/log/releases.deep.test.ts",
   "test/archive/fixtures.deep.test.ts",
+  "test/released-api/manual.deep.test.ts",
   "test/released-api/types.deep.test.ts",
   `test/system/upgrade/upgrade-${LAST_RELEASE}.system.ts`,
   "test/system/cluster/chaos.system.ts",

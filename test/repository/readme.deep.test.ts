@@ -1,64 +1,16 @@
 /** Runs the marked blocks of the documentation. Each document has a new server, and its blocks run in their order. */
 import assert from "node:assert/strict";
-import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { describe, test } from "node:test";
 
-import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
-import { root } from "../support/root.ts";
 import { needsCurl } from "../support/sessions.ts";
 import { findDocuments, readDocument } from "./documents.ts";
-import { runExamples, saveExamples } from "./examples.ts";
+import { runPage } from "./run-page.ts";
 import { differs, findSnippets, findShellComments } from "./snippets.ts";
 
 const DOCUMENTS = findDocuments().filter((name) => findSnippets(readDocument(name)).length > 0);
 
-const TSCONFIG = {
-  compilerOptions: {
-    target: "ES2023",
-    lib: ["ES2023", "ESNext.Disposable"],
-    module: "NodeNext",
-    types: ["node"],
-    noEmit: true,
-    strict: true,
-    skipLibCheck: true,
-  },
-};
-
-/** A folder in which `proglog` is installed and `./proglog` and `npx proglog` are the command line. */
-function prepare(folder: string): void {
-  mkdirSync(join(folder, "node_modules", ".bin"), { recursive: true });
-  symlinkSync(
-    join(root, "dist", "cli", "main.js"),
-    join(folder, "node_modules", ".bin", "proglog"),
-  );
-  symlinkSync(root, join(folder, "node_modules", "proglog"));
-  for (const name of ["tsx", "typescript-native", "@types", "@grpc", "zod", "kafkajs"]) {
-    symlinkSync(join(root, "node_modules", name), join(folder, "node_modules", name));
-  }
-  symlinkSync(join(root, "proglog"), join(folder, "proglog"));
-  writeFileSync(join(folder, "package.json"), '{"type": "module"}');
-  writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(TSCONFIG));
-}
-
 for (const document of DOCUMENTS) {
-  test(`${document}: the examples work`, needsCurl, async (t) => {
-    const page = readDocument(document);
-    const folder = makeFolder(t);
-    prepare(folder);
-    const env = { ...freePorts(join(folder, "data")), PROGLOG_KAFKA_GROUP_DELAY: "0" };
-    const server = await startProgram(t, join(root, "proglog"), ["agent"], { env });
-    saveExamples(page, folder, server);
-    if (findSnippets(page).some(({ language }) => language === "ts")) {
-      await t.test("the types are correct", () => {
-        runProgram(process.execPath, ["node_modules/typescript-native/bin/tsc", "-p", "."], {
-          cwd: folder,
-        });
-      });
-    }
-    await runExamples(t, page, folder, server);
-    assert.equal(await server.end("SIGTERM"), 0, server.stderr());
-  });
+  test(`${document}: the examples work`, needsCurl, (t) => runPage(t, readDocument(document)));
 }
 
 describe("snippets", () => {

@@ -48,6 +48,8 @@ export interface StoredFixture {
   readonly level7?: unknown;
   /** The results of `produce()` for the jobs of `level-8.ts`, since 0.8.0. */
   readonly level8?: Readonly<Record<string, JobReference>> | undefined;
+  /** It has the queues of `level-9.ts`, since 0.9.0. */
+  readonly hasLevel9?: boolean;
 }
 
 /** This topic fills a sorted segment. Its state has a digest instead of the records, to keep fixtures small. */

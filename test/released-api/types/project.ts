@@ -40,7 +40,11 @@ export function makeProject(t: TestContext): string {
 }
 
 /** Unpacks a file of `test/fixtures/release-VERSION`, without its top folder. */
-export function unpack(release: string, name: "declarations" | "programs", folder: string): void {
+export function unpack(
+  release: string,
+  name: "declarations" | "programs" | "manual",
+  folder: string,
+): void {
   const file = join(root, "test", "fixtures", `release-${release}`, `${name}.tar.gz`);
   mkdirSync(folder, { recursive: true });
   runProgram("tar", ["-xzf", file, "-C", folder, "--strip-components=1"]);

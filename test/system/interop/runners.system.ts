@@ -35,7 +35,8 @@ test("the packed file works in test runners", async (t) => {
     const page = readFileSync(join(root, "docs", name), "utf8");
     for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   }
-  for (const release of releasesSince("0.5.0")) {
+  // Release 0.9.0 has the same examples as 0.8.0.
+  for (const release of releasesSince("0.5.0").filter((each) => each !== "0.9.0")) {
     const examples = readFileSync(join(folder, `examples-${release}.md`), "utf8");
     for (const [path, text] of findFiles(examples)) {
       write(join(folder, dirname(path), `released-${release}-${basename(path)}`), text);

@@ -18,6 +18,7 @@ import { jobQueues } from "./job-queues.ts";
 import { keptJobs } from "./kept-jobs.ts";
 import { largeGzipRecords } from "./large-gzip-records.ts";
 import { merges } from "./merges.ts";
+import { queues } from "./queues.ts";
 import { restores } from "./restores.ts";
 import { schemas } from "./schemas.ts";
 import { skippedErasures } from "./skipped-erasures.ts";
@@ -63,25 +64,34 @@ export const FEATURES: readonly Row[] = [
   { feature: wideReads, from: ["0.3.0"] },
   { feature: transactionReads, from: ["0.3.0"] },
   { feature: workers, from: ["0.3.0"] },
-  { feature: consumers, from: ["0.3.0", "0.4.0", "0.5.0", "0.8.0"] },
-  { feature: transactions, from: ["0.3.0", "0.4.0", "0.5.0", "0.8.0"] },
-  { feature: compaction, from: ["0.3.0", "0.4.0", "0.5.0", "0.8.0"], flags: COMPACTION_FLAGS },
-  { feature: delays, from: ["0.4.0", "0.8.0"] },
+  { feature: consumers, from: ["0.3.0", "0.4.0", "0.5.0", "0.8.0", "0.9.0"] },
+  { feature: transactions, from: ["0.3.0", "0.4.0", "0.5.0", "0.8.0", "0.9.0"] },
+  {
+    feature: compaction,
+    from: ["0.3.0", "0.4.0", "0.5.0", "0.8.0", "0.9.0"],
+    flags: COMPACTION_FLAGS,
+  },
+  { feature: delays, from: ["0.4.0", "0.8.0", "0.9.0"] },
   // A delay would raise the log to level 8. For 0.4.0, `upgradeAndGoBack` holds a lower level anyway.
   { feature: delays, from: ["0.5.0"], upgradedFlags: ["--feature-level-max", "7"] },
-  { feature: schemas, from: ["0.4.0", "0.5.0", "0.8.0"] },
+  { feature: schemas, from: ["0.4.0", "0.5.0", "0.8.0", "0.9.0"] },
   { feature: merges, from: ["0.5.0"], flags: PACK_MERGE_FLAGS, isArchived: true },
   { feature: tiering, from: ["0.4.0", "0.5.0"], flags: TIERING_FLAGS, isArchived: true },
-  { feature: skippedErasures, from: ["0.6.0", "0.8.0"] },
-  { feature: keptJobs, from: ["0.7.0", "0.8.0"] },
-  { feature: jobQueues, from: ["0.8.0"] },
+  { feature: skippedErasures, from: ["0.6.0", "0.8.0", "0.9.0"] },
+  { feature: keptJobs, from: ["0.7.0", "0.8.0", "0.9.0"] },
+  { feature: jobQueues, from: ["0.8.0", "0.9.0"] },
   { feature: jobLives, from: ["0.8.0"] },
-  { feature: followerReads, from: ["0.8.0"], flags: FOLLOWER_READ_FLAGS },
-  { feature: backups, from: ["0.8.0"] },
-  { feature: restores, from: ["0.3.0", "0.4.0", "0.5.0", "0.7.0", "0.8.0"], isArchived: true },
+  { feature: queues, from: ["0.9.0"] },
+  { feature: followerReads, from: ["0.8.0", "0.9.0"], flags: FOLLOWER_READ_FLAGS },
+  { feature: backups, from: ["0.8.0", "0.9.0"] },
+  {
+    feature: restores,
+    from: ["0.3.0", "0.4.0", "0.5.0", "0.7.0", "0.8.0", "0.9.0"],
+    isArchived: true,
+  },
   {
     feature: sorting,
-    from: ["0.7.0", "0.8.0"],
+    from: ["0.7.0", "0.8.0", "0.9.0"],
     flags: SORT_FLAGS,
     laterFlags: COLD_SORTED_FLAGS,
     isArchived: true,
