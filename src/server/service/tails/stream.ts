@@ -1,4 +1,4 @@
-import { batchEndOffset, nameAt, needsFetch, offsetOutOfRange } from "#base";
+import { batchEndOffset, detach, nameAt, needsFetch, offsetOutOfRange } from "#base";
 import type { ColdRead, ProglogError, Sharer } from "#base";
 import type { ClientSession } from "../clients/client-session.ts";
 import { QuotaTurn } from "../clients/turn.ts";
@@ -207,7 +207,7 @@ export class TailStream extends TailEntry implements TailReader {
     try {
       this.#serve();
     } catch (caught) {
-      if (needsFetch(caught, this.#fetches++)) void this.#fetch(caught);
+      if (needsFetch(caught, this.#fetches++)) detach(this.#fetch(caught));
       else this.fail(failureOf(caught));
     }
     if (this.#sentRecords > 0) this.#tails.countRead(this.#sentRecords);
