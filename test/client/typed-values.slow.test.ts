@@ -231,10 +231,14 @@ function generate<S>(library: Library<S>, seed: number, isRegistered: boolean) {
   };
 }
 
-/** JSON has no undefined field and no negative zero, and neither changes what a value means. */
+/**
+ * JSON has no undefined field and no negative zero, and neither changes what a value means. A date is read as text where
+ * the schema accepts that too.
+ */
 function comparable(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(comparable);
   if (value === 0) return 0;
+  if (value instanceof Date) return value.toISOString();
   if (typeof value !== "object" || value?.constructor !== Object) return value;
   const entries = Object.entries(value).filter(([, each]) => each !== undefined);
   return Object.fromEntries(entries.map(([name, each]) => [name, comparable(each)]));

@@ -1,6 +1,6 @@
 /** Connects `client.queue()` to the browser client. */
 import { ProglogError, rejected } from "#base";
-import type { QueuePorts } from "#clients/core";
+import { jsonText, type QueuePorts } from "#clients/core";
 import { jobPorts } from "./administration.ts";
 import { workerPorts } from "./consumer.ts";
 import type { Endpoint } from "./endpoint.ts";
@@ -25,12 +25,9 @@ export function queuePorts(endpoint: Endpoint): QueuePorts {
 }
 
 function jsonOf(data: unknown): string {
-  let text: string | undefined;
   try {
-    text = JSON.stringify(data) as string | undefined;
+    return jsonText(data);
   } catch (error) {
     throw rejected(`not sent: ${ProglogError.from(error).message}`);
   }
-  if (text !== undefined) return text;
-  throw rejected(`not sent: JSON cannot represent a value of type ${typeof data}`);
 }

@@ -1,6 +1,6 @@
-import { describeValue, invalid } from "#base";
+import { describeValue, encodeTexts, invalid } from "#base";
+import { jsonText, lossyJsonText } from "#clients/core";
 import { warnings } from "../warnings.ts";
-import { jsonText } from "./json-value.ts";
 import {
   after,
   checkStandardSchema,
@@ -35,27 +35,29 @@ export const bytes: Codec<Uint8Array> = { encode: (value) => value, decode: (val
 export const text: Codec<string> = {
   encode: (value) => {
     // TextEncoder would encode null as "null".
-    if (typeof value === "string") return new TextEncoder().encode(value);
-    throw invalid(`the text codec expects a string, not ${describeValue(value)}`);
+    if (typeof value !== "string") {
+      throw invalid(`the text codec expects a string, not ${describeValue(value)}`);
+    }
+    return encodeTexts({ value }, (string) => new TextEncoder().encode(string)).value as Uint8Array;
   },
   decode: (value) => new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(value),
 };
 
-/** JSON without validation. */
+/** JSON without a schema. A value that would lose content, such as a `Map` or NaN, is rejected. */
 export function json(): Codec<JsonValue>;
 /** JSON with a TypeScript type: `json<Order>()`. Values are not checked when they are read. */
 export function json<Value>(): Codec<Value>;
 /**
  * JSON that is validated with a schema from any library that implements Standard Schema (Zod, Valibot,
  * ArkType). Values are validated before they are sent and after they are read. The value is stored as you
- * pass it, with the schema's defaults; transformations apply when it is read.
+ * pass it, with the schema's defaults and without the fields that it strips. Transformations apply when it is read.
  */
 export function json<Schema extends StandardSchema>(
   schema: Schema,
   options?: JsonOptions,
 ): Codec<InputOf<Schema>, OutputOf<Schema>>;
 export function json(schema?: StandardSchema, options: JsonOptions = {}): Codec<unknown> {
-  if (schema === undefined) return { encode: stringify, decode: parse };
+  if (schema === undefined) return { encode: encodeJson, decode: parse };
   checkStandardSchema(schema);
   warnings.ofOptions("json()", options, JSON_OPTIONS);
   const form = new StoredForm(schema, options);
@@ -111,11 +113,16 @@ function takesBytes({ def }: ZodSchema): boolean {
 
 /** Whether the codec is JSON without a schema. */
 export function acceptsAnyValue(codec: Codec<never, unknown>): boolean {
-  return codec.encode === stringify;
+  return codec.encode === encodeJson;
 }
 
-export function stringify(value: unknown): Uint8Array {
+function encodeJson(value: unknown): Uint8Array {
   return Buffer.from(jsonText(value));
+}
+
+/** Encodes a value that `StoredForm` has already checked. */
+export function stringify(value: unknown): Uint8Array {
+  return Buffer.from(lossyJsonText(value));
 }
 
 function parse(read: Uint8Array): JsonValue {

@@ -1,6 +1,6 @@
 /** Diffs and patches nested values. A path of keys and array indexes identifies each field. */
 import { isDeepStrictEqual } from "node:util";
-import { invalid } from "#base";
+import { lossyJsonText } from "#clients/core";
 
 export type Path = readonly (string | number)[];
 
@@ -19,18 +19,12 @@ type Container = Record<string | number, unknown>;
  */
 const PLAIN_DEPTH_MAX = 64;
 
-export function jsonText(value: unknown): string {
-  const written = JSON.stringify(value) as string | undefined;
-  if (written !== undefined) return written;
-  throw invalid(`JSON cannot represent a value of type ${typeof value}`);
-}
-
 /**
  * Returns the value after a JSON round trip. Returns the same object if the round trip would change nothing or, with
  * `keepsUndefined`, would only drop `undefined` fields.
  */
 export function asJson(value: unknown, keepsUndefined = false): unknown {
-  return isPlain(value, 0, keepsUndefined) ? value : JSON.parse(jsonText(value));
+  return isPlain(value, 0, keepsUndefined) ? value : JSON.parse(lossyJsonText(value));
 }
 
 export function isPlain(value: unknown, depth = 0, keepsUndefined = false): boolean {

@@ -13,12 +13,13 @@ import {
   type SchemaVersion,
   validatedParts,
 } from "#base";
+import { lossyJsonText } from "#clients/core";
 import { jsonCheckOf } from "#schemas/formats";
 import type { Calls } from "../calls.ts";
 import * as limits from "../limits.ts";
 import { listTopic } from "../topics/partition-counts.ts";
 import { type Codec, json, stringify } from "./codec.ts";
-import { asJson, differences, jsonText } from "./json-value.ts";
+import { asJson, differences } from "./json-value.ts";
 import { after } from "./standard-schema.ts";
 import type { Stored, StoredForm } from "./stored-form.ts";
 import { RecheckBudget } from "./recheck-budget.ts";
@@ -59,7 +60,7 @@ export function registeredCodec(
     given: unknown,
     { value, isOutput }: Stored,
   ): Uint8Array | Promise<Uint8Array> => {
-    const written = jsonText(value);
+    const written = lossyJsonText(value);
     const isCertain =
       (fits === "always" || (fits === "unchanged" && isOutput === true)) &&
       !SURROGATES.test(written);

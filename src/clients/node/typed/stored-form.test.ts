@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { describe, test, type TestContext } from "node:test";
+import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type } from "arktype";
 import * as v from "valibot";
@@ -12,8 +12,6 @@ import type { StandardSchema } from "./standard-schema.ts";
 import type { JsonOptions } from "./stored-form.ts";
 import { traitsOf } from "./zod-traits.ts";
 
-const DROP = { unknownFields: "drop" } as const;
-
 async function roundTrip(schema: StandardSchema, value: unknown, options?: JsonOptions) {
   const codec = json(schema, options);
   const bytes = await codec.encode(value);
@@ -24,11 +22,6 @@ async function roundTrip(schema: StandardSchema, value: unknown, options?: JsonO
 
 const storedOf = async (...given: Parameters<typeof roundTrip>) =>
   (await roundTrip(...given)).stored;
-
-function warningsOf(t: TestContext): () => string[] {
-  const { mock } = t.mock.method(process, "emitWarning", () => undefined);
-  return () => mock.calls.map((call) => String(call.arguments[0]));
-}
 
 describe("what JSON cannot represent", () => {
   test("a Date is read back where the schema wants one, and only there", async () => {
@@ -56,16 +49,30 @@ describe("what JSON cannot represent", () => {
     }
   });
 
-  test("one that is read as another valid value causes one warning, or is refused", async (t) => {
-    const warnings = warningsOf(t);
-    const schema = z.object({ meta: z.unknown() });
+  test("one that is read as another valid value is rejected, unless that is allowed", async () => {
+    const schema = z.object({ at: z.date().optional(), meta: z.unknown() });
+    for (const seen of [new Map([[1, 2]]), new Error("x"), NaN, new Date(NaN)]) {
+      await assert.rejects(
+        roundTrip(schema, { at: new Date(5), meta: { seen } }),
+        /changes the field meta\.seen.*convert it.*lossy: "allow"/,
+      );
+    }
     const value = { meta: { seen: new Map() } };
-    await roundTrip(schema, value, { lossy: "allow" });
-    await roundTrip(schema, { meta: { none: undefined, zero: -0 } }, { lossy: "refuse" });
-    assert.deepEqual(warnings(), []);
-    await assert.rejects(roundTrip(schema, value, { lossy: "refuse" }), /meta\.seen/);
-    for (const _ of [1, 2]) assert.deepEqual(await storedOf(schema, value), { meta: { seen: {} } });
-    assert.match(warnings().join("\n"), /^JSON serialization changes the field meta\.seen[^\n]*$/);
+    assert.deepEqual(await storedOf(schema, value, { lossy: "allow" }), { meta: { seen: {} } });
+  });
+
+  test("a Date, toJSON and an undefined field are valid where the schema takes any value", async () => {
+    const meta = { at: new Date(5), url: new URL("https://a.example"), none: undefined, zero: -0 };
+    assert.deepEqual((await roundTrip(z.object({ meta: z.unknown() }), { meta })).read, {
+      meta: { at: "1970-01-01T00:00:00.005Z", url: "https://a.example/", zero: 0 },
+    });
+  });
+
+  test("a stripped field matters only if it is kept", async () => {
+    const schema = z.object({ id: z.number() });
+    const value = { id: 1, tags: new Set(["a"]) };
+    assert.deepEqual(await storedOf(schema, value), { id: 1 });
+    await assert.rejects(roundTrip(schema, value, { unknownFields: "keep" }), /tags is a Set/);
   });
 });
 
@@ -140,30 +147,23 @@ describe("defaults", () => {
     assert.deepEqual(await storedOf(schema, user, { lossy: "allow" }), {});
   });
 
-  test("one that a transformation hides causes a warning", async (t) => {
-    const warnings = warningsOf(t);
+  test("one that a transformation hides is rejected", async () => {
     const schema = z
       .object({ id: z.uuid().default(randomUUID) })
       .transform(({ id }) => ({ key: id }));
-    await json(schema).encode({});
-    assert.match(warnings().join(), /changes the field key differently on each read/);
+    await assert.rejects(roundTrip(schema, {}), /changes the field key differently on each read/);
   });
 });
 
 describe("fields that the schema strips", () => {
   const user = { name: "a", hash: "x", cards: [{ last: 1, pin: 2 }] };
 
-  test("are stored, and named in one warning", async (t) => {
-    const warnings = warningsOf(t);
+  test("are stored only on request", async () => {
     const schema = z.object({ name: z.string(), cards: z.array(z.object({ last: z.number() })) });
     assert.deepEqual(await storedOf(schema, user, { unknownFields: "keep" }), user);
-    assert.deepEqual(warnings(), []);
-    for (const _ of [1, 2]) assert.deepEqual(await storedOf(schema, user), user);
-    assert.equal(warnings().length, 1);
-    assert.match(warnings().join(), /: hash, cards\[\]\.pin\. .*unknownFields: "drop"/);
   });
 
-  test("are dropped with the option", async () => {
+  test("are dropped", async () => {
     const card = z.object({ last: z.number() });
     const plain = z.object({ name: z.string(), cards: z.array(card) });
     for (const schema of [
@@ -173,28 +173,26 @@ describe("fields that the schema strips", () => {
       v.object({ name: v.string(), cards: v.array(v.object({ last: v.number() })) }),
       type({ name: "string", cards: [{ last: "number", "+": "delete" }, "[]"], "+": "delete" }),
     ]) {
-      assert.deepEqual(await storedOf(schema, user, DROP), { name: "a", cards: [{ last: 1 }] });
+      assert.deepEqual(await storedOf(schema, user), { name: "a", cards: [{ last: 1 }] });
     }
     const inherited: unknown = JSON.parse('{"last":1,"constructor":2,"__proto__":{"a":3}}');
-    assert.deepEqual(await storedOf(card, inherited, DROP), { last: 1 });
+    assert.deepEqual(await storedOf(card, inherited), { last: 1 });
     const wide = Object.fromEntries(Array.from({ length: 2_000 }, (_, at) => [`f${at}`, at]));
-    assert.deepEqual(await storedOf(card, { ...wide, last: 1 }, DROP), { last: 1 });
+    assert.deepEqual(await storedOf(card, { ...wide, last: 1 }), { last: 1 });
     assert.throws(() => json(card, { unknownFields: "strip" as "drop" }), /"drop" or "keep"/);
   });
 
-  test("do not include those that a transformation uses", async (t) => {
-    const warnings = warningsOf(t);
+  test("do not include those that a transformation uses", async () => {
     const renamed = z.object({ old: z.unknown() }).transform(({ old }) => ({ renamed: old }));
-    await roundTrip(renamed, { old: { a: 1 } });
-    assert.deepEqual(warnings(), []);
+    assert.deepEqual(await storedOf(renamed, { old: { a: 1 } }), { old: { a: 1 } });
     const typed = z
       .object({ a: z.any(), b: z.any() })
       .transform(({ a, b }) => typeof a === typeof b);
-    assert.deepEqual(await storedOf(typed, { a: 1, b: "", hash: 2 }, DROP), { a: 1, b: "" });
+    assert.deepEqual(await storedOf(typed, { a: 1, b: "", hash: 2 }), { a: 1, b: "" });
     const counted = z
       .object({ a: z.any().optional() })
       .transform(({ a }) => ({ n: String(a).length }));
-    assert.deepEqual(await storedOf(counted, { a: 1, hash: 2 }, DROP), { a: 1 });
+    assert.deepEqual(await storedOf(counted, { a: 1, hash: 2 }), { a: 1 });
   });
 });
 
@@ -254,8 +252,8 @@ test("a field that one branch of a union uses is dropped from the other", async 
   ]);
   for (let round = 0; round < 2; round++) {
     const used = { kind: "login", password: "x" };
-    assert.deepEqual(await storedOf(schema, used, DROP), used);
+    assert.deepEqual(await storedOf(schema, used), used);
     const stripped = { kind: "logout", password: "x" };
-    assert.deepEqual(await storedOf(schema, stripped, DROP), { kind: "logout" });
+    assert.deepEqual(await storedOf(schema, stripped), { kind: "logout" });
   }
 });

@@ -10,9 +10,8 @@
  * reader would, and compared with the original output before it is sent.
  */
 import { describeValue, errorText, invalid, printable, withFields } from "#base";
-import { isTemporary } from "#clients/core";
+import { checkJson, isTemporary, jsonText } from "#clients/core";
 import * as limits from "../limits.ts";
-import { processWarnings } from "../warnings.ts";
 import {
   asJson,
   type Difference,
@@ -39,13 +38,13 @@ export interface JsonOptions {
   /**
    * Whether to store fields that the schema strips, which typed reads do not show. ArkType strips them
    * only with `"+": "delete"`.
-   * @defaultValue stores them, and warns once
+   * @defaultValue `"drop"`
    */
   readonly unknownFields?: "drop" | "keep" | undefined;
   /**
-   * Whether to send a value that is read back as a different valid value, such as a `Date` or `Map` in
-   * `z.unknown()`.
-   * @defaultValue sends it, and warns once
+   * Whether to send a value that is read back as a different valid value, such as a `Map` in `z.unknown()`.
+   * A `Date` or another object with `toJSON` is always sent.
+   * @defaultValue `"refuse"`
    */
   readonly lossy?: "refuse" | "allow" | undefined;
 }
@@ -116,27 +115,19 @@ const PROBE = Symbol("probe");
  * may create a new codec for each call.
  */
 const known = new WeakMap<StandardSchema, Known>();
-/**
- * Each `Warnings` instance emits a limited number of warnings. Warnings about fields use their own instance, so that
- * values with many distinct field names cannot suppress other warnings.
- */
-const fieldWarnings = processWarnings();
 
 export class StoredForm {
   readonly schema: StandardSchema;
-  readonly #options: JsonOptions;
+  readonly #keepsUnknown: boolean;
+  readonly #allowsLoss: boolean;
   readonly #known: Known;
-  /**
-   * The names of the stripped fields that a warning has already listed. Full paths are not kept, because they can
-   * contain the keys of a map, so the set could grow without bound.
-   */
-  readonly #named = new Set<unknown>();
 
   constructor(schema: StandardSchema, options: JsonOptions) {
     checkChoice("unknownFields", options.unknownFields, ["drop", "keep"]);
     checkChoice("lossy", options.lossy, ["refuse", "allow"]);
     this.schema = schema;
-    this.#options = options;
+    this.#keepsUnknown = options.unknownFields === "keep";
+    this.#allowsLoss = options.lossy === "allow";
     this.#known = known.get(schema) ?? { decisions: new Map() };
     known.set(schema, this.#known);
   }
@@ -161,22 +152,19 @@ export class StoredForm {
 
   /**
    * The fast path: returns the value to store without a second validation. Returns undefined if the value might read
-   * back differently or needs a warning, in which case the caller uses `#settle`.
+   * back differently, in which case the caller uses `#settle`.
    */
   #certain({ passed, output, changes }: Encoding): Stored | undefined {
     if (changes.length === 0) return { value: passed, isOutput: true };
     if (!this.traits.keepsValues) return undefined;
-    const { unknownFields } = this.#options;
     let kept = 0;
     for (const change of changes) {
       if (change.after !== undefined) {
         if (change.before !== undefined || !this.#isReadAsItself(change)) return undefined;
       } else if (change.path.length === 0 || typeof change.path.at(-1) === "number") {
         return undefined;
-      } else if (unknownFields === "keep" || this.#named.has(change.path.at(-1))) {
+      } else if (this.#keepsUnknown) {
         kept += 1;
-      } else if (unknownFields !== "drop") {
-        return undefined;
       }
     }
     return kept === 0 ? { value: output } : kept === changes.length ? { value: passed } : undefined;
@@ -205,7 +193,15 @@ export class StoredForm {
     if (applied.length > 0 || passed !== given) trial = yield* this.#try(encoding, applied);
     if (trial.wrong.length > 0) trial = yield* this.#withoutHarm(encoding, trial);
     if (trial.read.issues !== undefined) throw unreadable(issuesOf(trial.read.issues));
-    if (trial.wrong[0] !== undefined) this.#readsDifferently(encoding, trial.wrong[0]);
+    if (!this.#allowsLoss) {
+      const read = trial.read.value;
+      const wrong = trial.wrong.find(
+        (path) => !isToJsonResult(valueAt(output, path), valueAt(read, path)),
+      );
+      if (wrong !== undefined) rejectLoss(encoding, wrong);
+      // Reading the value back reveals nothing about the fields that the schema strips.
+      if (this.#keepsUnknown && passed !== given) checkJson(given);
+    }
     const failure = check?.(trial.value);
     if (check === undefined || failure === undefined) return { value: trial.value };
     const problem = issuesOf([{ path: failure.path, message: failure.reason }]);
@@ -216,23 +212,21 @@ export class StoredForm {
     };
   }
 
-  /** Chooses the changes to apply: the defaults, and with `unknownFields: "drop"` the removal of stripped fields. */
+  /** Chooses the changes to apply: the defaults, and the removal of stripped fields unless they are kept. */
   *#choose(encoding: Encoding): Steps<Difference[]> {
-    const { unknownFields } = this.#options;
     const chosen: Difference[] = [];
     let baseline: Trial | undefined;
     const probed = new Map<string, boolean>();
-    let stripped: Path[] | undefined;
     // `addFields` appends to this list during the loop.
     for (const change of encoding.changes) {
       const isRemoval = change.after === undefined;
-      if (isRemoval ? unknownFields === "keep" : !isMadeBySchema(encoding, change)) continue;
+      if (isRemoval ? this.#keepsUnknown : !isMadeBySchema(encoding, change)) continue;
       const field = fieldOf(change);
       const earlier = this.#known.decisions.get(field);
       let applies = probed.get(field) ?? earlier;
       // Do not trust a cached "not stripped" result. It may come from a value that matched another branch of a union,
       // and this value's branch may strip the field.
-      const isUncertain = isRemoval && unknownFields === "drop" && earlier === false;
+      const isUncertain = isRemoval && earlier === false;
       const mayProbe =
         probed.size < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
       if ((earlier === undefined || isUncertain) && !probed.has(field) && mayProbe) {
@@ -244,15 +238,12 @@ export class StoredForm {
         probed.set(field, applies);
         this.#known.decisions.set(field, earlier ?? applies);
       }
-      if (isRemoval && unknownFields === undefined && applies === true) {
-        if (!this.#named.has(change.path.at(-1))) (stripped ??= []).push(change.path);
-      } else if (applies ?? (isRemoval ? unknownFields === "drop" : change.before === undefined)) {
+      if (applies ?? (isRemoval || change.before === undefined)) {
         chosen.push(change);
-      } else if (unknownFields !== "keep") {
+      } else if (!this.#keepsUnknown) {
         addFields(change.before, change.path, encoding.changes);
       }
     }
-    if (stripped !== undefined) this.#warnOfStripped(stripped);
     return chosen;
   }
 
@@ -375,31 +366,31 @@ export class StoredForm {
     }
     return undefined;
   }
+}
 
-  #readsDifferently({ given, passed }: Encoding, wrong: Path): void {
-    const { lossy } = this.#options;
-    if (lossy === "allow") return;
-    const [lost] = differences(given, passed);
-    const path = lost?.path ?? wrong;
-    const part = path.length === 0 ? "the value" : `the field ${nameOf(path)}`;
-    const problem =
-      lost === undefined
-        ? `a schema transformation changes ${part} differently on each read`
-        : `JSON serialization changes ${part}, so it will be read back differently`;
-    if (lossy === "refuse") throw invalid(problem);
-    fieldWarnings.once(
-      `${problem}. Pass { lossy: "refuse" } to json() or registerSchema() to reject such values, or "allow" to send them without this warning.`,
-      `lossy ${String(path.findLast((step) => typeof step === "string"))}`,
-    );
+/** Whether `read` is what `written` has chosen as its JSON form, as a `Date` does. */
+function isToJsonResult(written: unknown, read: unknown): boolean {
+  if (!isContainer(written) || typeof written["toJSON"] !== "function") return false;
+  try {
+    return differences(JSON.parse(jsonText(written)), read).length === 0;
+  } catch {
+    // The caller reports the field with its whole path.
+    return false;
   }
+}
 
-  #warnOfStripped(paths: readonly Path[]): void {
-    for (const path of paths) this.#named.add(path.at(-1));
-    fieldWarnings.once(
-      `these fields will be stored, but typed reads will not return them because the schema strips them: ${[...new Set(paths.map(nameOf))].join(", ")}. ` +
-        'Pass { unknownFields: "drop" } to json() or registerSchema() to leave them out, or "keep" to store them without this warning.',
-    );
-  }
+/** Throws for a value that would be read back differently at `wrong`. */
+function rejectLoss({ given, passed }: Encoding, wrong: Path): never {
+  const lost = differences(given, passed);
+  const isWrong = touching([wrong]);
+  // Other fields may change in JSON without harm, such as a `Date` in `z.date()`.
+  const path = (lost.find((each) => isWrong(each.path)) ?? lost[0])?.path ?? wrong;
+  const part = path.length === 0 ? "the value" : `the field ${nameOf(path)}`;
+  const problem =
+    lost.length === 0
+      ? `a schema transformation changes ${part} differently on each read: transform it before you send it`
+      : `JSON serialization changes ${part}, so it would be read back differently: convert it to plain JSON data`;
+  throw invalid(`${problem}, or pass { lossy: "allow" } to json() or registerSchema()`);
 }
 
 function checkChoice(name: string, given: unknown, choices: readonly unknown[]): void {
