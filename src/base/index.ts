@@ -13,6 +13,7 @@ export * from "./abort.ts";
 export { Arena, type ArenaChunk } from "./arena.ts";
 export { type ByteSnapshot, bytesOfSnapshot, snapshotOf } from "./byte-snapshot.ts";
 export * from "./assert.ts";
+export { bindContext } from "./async-context.ts";
 export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
 export * from "./http/bearer-auth.ts";

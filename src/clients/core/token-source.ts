@@ -4,6 +4,7 @@
  */
 import {
   backoffMs,
+  bindContext,
   checkToken,
   type Clock,
   errorText,
@@ -71,7 +72,8 @@ export function tokenSourceOf(
   if (typeof token !== "function") {
     return new TokenSource(file ?? checkToken(token, "the token"), ports);
   }
-  return new TokenSource({ name: "the token function", fetch: () => token() }, ports);
+  // All calls share the token, so the function must not see the context of the call that happens to renew it.
+  return new TokenSource({ name: "the token function", fetch: bindContext(() => token()) }, ports);
 }
 
 export class TokenSource {

@@ -1,5 +1,5 @@
 /** Runs a queue's handler in a `GroupConsumer`. */
-import { hasCode, isError, limits, ProglogError } from "#base";
+import { bindContext, hasCode, isError, limits, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
 import { isTemporary, notDecoded, notValid } from "../temporary-failure.ts";
 import { HANDLER_PREFIX, named } from "../worker/call-stack.ts";
@@ -114,14 +114,15 @@ class JobRunner<Data> implements RetryRules {
   ) {
     this.#queue = queue;
     this.#handler = handler;
-    this.#backoff = backoff;
+    this.#backoff = typeof backoff === "function" ? bindContext(backoff) : backoff;
     this.#limits = defaults;
+    const reportDeath = onDead && bindContext(onDead);
     this.afterFailure =
-      onDead &&
+      reportDeath &&
       (async (record, error, signal) => {
         const job = jobOf<Data>(record);
         if (job !== undefined && (await this.#hasDied(record, signal))) {
-          await onDead(job, asError(error));
+          await reportDeath(job, asError(error));
         }
       });
   }

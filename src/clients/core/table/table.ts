@@ -15,6 +15,7 @@
  */
 import {
   backoffMs,
+  bindContext,
   compactedEndOf,
   describeValue,
   keepAlive,
@@ -109,7 +110,8 @@ interface Check extends TopicEnds {
 class LiveTable<Value> implements Table<Value> {
   readonly #source: TableSource;
   readonly #options: Options<Value>;
-  readonly #listeners = new Set<TableListener<Value>>();
+  /** Maps each listener to its bound form. */
+  readonly #listeners = new Map<TableListener<Value>, TableListener<Value>>();
   readonly #stop = new AbortController();
   readonly #release = keepAlive();
   readonly #link: LinkedTable;
@@ -140,7 +142,12 @@ class LiveTable<Value> implements Table<Value> {
 
   constructor(source: TableSource, options: Options<Value>) {
     this.#source = source;
-    this.#options = options;
+    const { bytesMax, decode, onError } = options;
+    this.#options = {
+      bytesMax,
+      ...(decode && { decode: bindContext(decode) }),
+      onError: onError && bindContext(onError),
+    };
     this.#rows = this.#newRows();
     const position = (): readonly number[] => this.#rows.position;
     this.#link = { topic: source.topic, position, sync: () => this.sync() };
@@ -188,7 +195,7 @@ class LiveTable<Value> implements Table<Value> {
 
   onChange(listener: TableListener<Value>): () => void {
     if (typeof listener !== "function") throw invalid("the listener must be a function");
-    this.#listeners.add(listener);
+    this.#listeners.set(listener, bindContext(listener));
     return () => void this.#listeners.delete(listener);
   }
 
@@ -431,7 +438,7 @@ class LiveTable<Value> implements Table<Value> {
   }
 
   #changed(key: string, value: Value | undefined, previous: Value | undefined): void {
-    for (const listener of this.#listeners) {
+    for (const listener of this.#listeners.values()) {
       try {
         listener(key, value, previous);
       } catch (cause) {

@@ -1,5 +1,6 @@
 /** Reports the problems after which a worker continues. */
 import {
+  bindContext,
   type GroupWait,
   hasCode,
   limits,
@@ -35,7 +36,7 @@ export class Problems {
     this.#pausedMessage = pausedMessage;
     this.#ports = ports;
     this.#subject = subject;
-    this.#listener = listener;
+    this.#listener = listener && bindContext(listener);
   }
 
   get hasListener(): boolean {

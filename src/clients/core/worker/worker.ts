@@ -1,4 +1,5 @@
 import {
+  bindContext,
   Deque,
   type HeldRange,
   isError,
@@ -53,6 +54,7 @@ export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
  * - The worker holds at most one lease or batch per handler slot.
  * - No handler starts after the deadline of its record's lease.
  * - No record is reported as done before its handler has returned.
+ * - Each call of the application's code starts in its own copy of the async context in which the worker was created.
  */
 export class Worker {
   /**
@@ -76,8 +78,14 @@ export class Worker {
    * are needed if concurrent batches hold more leases than fit into one request.
    */
   readonly #keepers: LeaseKeeper[] = [];
+  readonly #handlerName: string;
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
   readonly #handleBatch: (batch: Batch, call: BatchCall) => Promise<void>;
+  /** Aborts a handler's signal. The signal's listeners start in the same context and span as the handler. */
+  readonly #abort = bindContext((handling: Handling, reason: ProglogError) => {
+    if (handling.span === undefined) handling.abort(reason);
+    else handling.span.within(() => handling.abort(reason));
+  });
   readonly #held = new Map<string, HeldLease>();
   /** The leases whose next record is ready to be passed to the handler. */
   readonly #ready = new Deque<HeldLease>();
@@ -108,7 +116,8 @@ export class Worker {
     // The cast is safe: the handler is called as a `BatchHandler` if `options.size` is set, and as a `RecordHandler`
     // otherwise.
     const handler = options.handler as RecordHandler & BatchHandler;
-    this.#handle = named(HANDLER_PREFIX + options.id, async (held, handling) => {
+    const handlerName = (this.#handlerName = HANDLER_PREFIX + options.id);
+    const handle = named(handlerName, async (held: HeldLease, handling: Handling) => {
       const { record } = handling;
       try {
         const span = (handling.span = ports.trace?.(record, options.group));
@@ -121,7 +130,7 @@ export class Worker {
       }
       if (this.#handlerEnded(held, handling)) this.#returned(held, handling);
     });
-    this.#handleBatch = named(this.#handle.name, async (batch, call) => {
+    const handleBatch = named(handlerName, async (batch: Batch, call: BatchCall) => {
       let failure: { readonly thrown: unknown } | undefined;
       try {
         for (const each of call) each.span = ports.trace?.(each.record, options.group);
@@ -137,6 +146,8 @@ export class Worker {
       this.#callEnded(batch, call, failure);
       this.#advance();
     });
+    this.#handle = bindContext(handle);
+    this.#handleBatch = bindContext(handleBatch);
     const slots = options.size === undefined ? this.#held : this.#batches;
     this.#exchange = new WorkExchange(ports, options, problems, {
       freeSlots: () => (this.#retries?.isFull === true ? 0 : this.#concurrency - slots.size),
@@ -154,7 +165,7 @@ export class Worker {
         ports,
         problems,
         attempts: options.settings.attempts,
-        handlerName: this.#handle.name,
+        handlerName,
         afterResults: (callback) => this.#exchange.afterResults(callback),
         followUpEnded: () => {
           this.#exchange.schedule();
@@ -198,7 +209,7 @@ export class Worker {
 
   /** Whether one of this worker's handlers is on the current async call stack. */
   get isInHandler(): boolean {
-    return (this.#held.size > 0 || this.#hasFollowUps) && isCalledWithin(this.#handle.name);
+    return (this.#held.size > 0 || this.#hasFollowUps) && isCalledWithin(this.#handlerName);
   }
 
   get #hasFollowUps(): boolean {
@@ -229,11 +240,15 @@ export class Worker {
     this.#exchange.afterResults(callback);
   }
 
+  #running(): Handling[] {
+    return [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
+  }
+
   #suspend(keepsSlots: boolean): () => boolean {
     this.#exchange.suspend();
     this.#retries?.drop();
     const reason = new ProglogError("LEASE_LOST", "the test server was reset, cleared or closed");
-    const running = [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
+    const running = this.#running();
     for (const held of this.#held.values()) {
       held.isLost = held.isVoid = true;
       // Free the handler slot now. Otherwise a handler that ignores its abort signal would block the application's next
@@ -243,7 +258,7 @@ export class Worker {
       }
       if (held.handling === undefined) this.#continue(held);
     }
-    for (const handling of running) handling.abort(reason);
+    for (const handling of running) this.#abort(handling, reason);
     this.#instructKeeper();
     this.#advance();
     return () => running.every(({ hasReturned }) => hasReturned);
@@ -310,7 +325,7 @@ export class Worker {
       held.isLost = true;
       held.isVoid ||= isVoid;
       if (held.handling === undefined) this.#continue(held);
-      else held.handling.abort(reason);
+      else this.#abort(held.handling, reason);
     }
     // The server reports waiting results once for the whole group, in `waits`.
     if (!isWaiting && (isNews || error.code !== "LEASE_LOST")) {
@@ -368,7 +383,7 @@ export class Worker {
       const { record } = handling;
       this.#leave(held, handling, message);
       this.#giveUpFailed(held, "fail", record, error, message);
-      handling.abort(error);
+      this.#abort(handling, error);
       this.#problems.reportRecordError(error, record, () => this.#describeFailure(record, message));
       this.#advance();
     });
@@ -392,7 +407,7 @@ export class Worker {
       call[0].cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
         const thrown = overdue(timeoutMs);
         this.#callEnded(batch, call, { thrown });
-        call[0].abort(thrown);
+        this.#abort(call[0], thrown);
         this.#advance();
       });
     }
@@ -717,7 +732,7 @@ export class Worker {
     const nowMs = this.#ports.clock.monotonic();
     if (nowMs >= held.deadlineMs) {
       const message = `the lease on ${this.#describe(record)} could not be extended in time`;
-      handling.abort(new ProglogError("LEASE_LOST", message));
+      this.#abort(handling, new ProglogError("LEASE_LOST", message));
     }
     if (this.#options.timeoutMs !== undefined) return;
     const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
@@ -737,7 +752,7 @@ export class Worker {
     this.#state = "closing";
     this.#exchange.stop();
     this.close();
-    for (const { handling } of this.#held.values()) handling?.abort(error);
+    for (const handling of this.#running()) this.#abort(handling, error);
   }
 
   #timedOut(timeoutMs: number): void {
@@ -756,9 +771,9 @@ export class Worker {
         this.#abandon(message),
       );
     }
-    for (const handling of running) {
-      handling?.cancelTimeLimit?.();
-      handling?.abort(error);
+    for (const handling of this.#running()) {
+      handling.cancelTimeLimit?.();
+      this.#abort(handling, error);
     }
     if (hasLeft && this.#failure === undefined) this.#problems.reportWorkerError(error);
   }
