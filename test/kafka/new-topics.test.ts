@@ -6,6 +6,8 @@ import {
   DESCRIBE_CONFIGS,
   METADATA,
 } from "../../src/protocols/kafka/messages/index.ts";
+import { ProglogError } from "../../src/base/index.ts";
+import { Appends } from "../../src/cluster/replica/appends/appends.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { hearing } from "../support/heard.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
@@ -45,6 +47,17 @@ test("all clients that ask for a new topic at once see it with the server's defa
   const broker = String(answers[0]?.controllerId);
   const keys = ["num.partitions", "log.retention.bytes", "log.retention.ms"];
   assert.deepEqual(await valuesOf(client, RESOURCE.broker, broker, keys), ["3", "4096", "60000"]);
+});
+
+test("a full topic table gives no client a topic without the server's defaults", async (t) => {
+  await using server = await startTestServer({ settings });
+  using client = await KafkaClient.open(server.kafka);
+  const full = new ProglogError("RESOURCE_EXHAUSTED", "the topic table is full");
+  const { mock } = t.mock.method(Appends.prototype, "changeTopic", () => Promise.reject(full));
+  const request = { topics: [{ name: "orders" }], allowAutoTopicCreation: true };
+  const { topics } = await client.ask(METADATA, 12, request);
+  assert.equal(mock.callCount(), 1);
+  assert.deepEqual([topics[0]?.errorCode, topics[0]?.partitions], [3, []]);
 });
 
 test("only internal names are not created on first use, and each is logged once", async (t) => {

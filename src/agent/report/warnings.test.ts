@@ -601,14 +601,6 @@ describe("warnings", () => {
     assert.equal(said(), "");
   });
 
-  test("of pages that can use a browser's certificate", () => {
-    const { said, facts } = server();
-    const of = (serverTlsCaFile: string, origin: string): string =>
-      said({}, { config: { ...facts.config, serverTlsCaFile, httpAllowOrigin: [origin] } });
-    assert.match(of("ca.pem", "*"), /^warning any-origin: a /);
-    assert.deepEqual([of("", "*"), of("ca.pem", "https://shop.example")], ["", ""]);
-  });
-
   test("of the feature level, and of a merge that has failed its proof", () => {
     const { said, facts, observer } = server();
     const wanting = (...wanted: number[]) => ({

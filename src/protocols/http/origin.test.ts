@@ -99,3 +99,17 @@ test("with a client certificate, a page of the same site can link to the API, bu
   // Through a proxy that has a certificate, and removes `Origin`.
   assert.deepEqual(admit("cors", "empty", true), {});
 });
+
+test("the wildcard lets no page use a browser's client certificate", () => {
+  const allowedOrigins = ["*", "https://named.example"];
+  const check = new OriginCheck({ allowedOrigins, allowedHosts: [], hasTls: true });
+  const admit = (origin: string, authorized: boolean): string | undefined => {
+    const asked = request("localhost", "127.0.0.1");
+    asked.headers.origin = origin;
+    const socket = Object.assign(new PassThrough(), { authorized });
+    return check.admit(asked, "other", socket)["access-control-allow-origin"];
+  };
+  assert.throws(() => admit("https://other.example", true), { code: "PERMISSION_DENIED" });
+  assert.equal(admit("https://other.example", false), "https://other.example");
+  assert.equal(admit("https://named.example", true), "https://named.example");
+});

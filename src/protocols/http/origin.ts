@@ -79,11 +79,13 @@ export class OriginCheck {
   admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
     if (purpose !== "health-check") this.checkHost(request);
     const { origin } = request.headers;
-    // Apply stricter rules to requests with a password. If a proxy once prompted the user for the password, the browser
-    // may attach it automatically, even to requests from other web pages.
-    const hasPassword = this.#acceptsPasswords && isBasic(request.headers.authorization);
+    // Apply stricter rules to requests with a client certificate or a password. A browser attaches its certificate, or a
+    // password that a proxy once prompted for, even to requests from other web pages.
+    const hasCredentials =
+      (socket as Partial<TLSSocket>).authorized === true ||
+      (this.#acceptsPasswords && isBasic(request.headers.authorization));
     if (origin === undefined) {
-      if (!isFromOtherPage(request, socket, hasPassword)) return NO_HEADERS;
+      if (!isFromOtherPage(request, hasCredentials)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
         "requests from web pages on other sites are not allowed",
@@ -92,7 +94,7 @@ export class OriginCheck {
     if (this.#isOwn(request, origin)) return NO_HEADERS;
     if (purpose === "search" && this.#matchesHost(request, origin)) return NO_HEADERS;
     const isNamed = this.#origins.has(origin.toLowerCase());
-    if (!isNamed && (hasPassword || !this.#origins.has("*"))) {
+    if (!isNamed && (hasCredentials || !this.#origins.has("*"))) {
       const remedy = this.#matchesHost(request, origin)
         ? "if its hostname refers to this server, allow the hostname with --http-allow-host"
         : "add it with --http-allow-origin";
@@ -182,18 +184,14 @@ function isAmong(
  * cannot read them. However, this returns true for an embedded request that carries the user's password or certificate:
  * the page could detect whether the request succeeded with those credentials.
  */
-function isFromOtherPage(
-  { headers }: IncomingMessage,
-  socket: Duplex,
-  hasPassword: boolean,
-): boolean {
+function isFromOtherPage({ headers }: IncomingMessage, hasCredentials: boolean): boolean {
   const site = headers["sec-fetch-site"];
   if (site !== "same-site") return site === "cross-site";
   // Exempt `cors` requests. Browsers always send `Origin` with them, so its absence means that a proxy has removed the
   // header and enforces its own CORS policy.
   const isEmbedded =
     headers["sec-fetch-dest"] !== "document" && headers["sec-fetch-mode"] !== "cors";
-  return isEmbedded && (hasPassword || (socket as Partial<TLSSocket>).authorized === true);
+  return isEmbedded && hasCredentials;
 }
 
 /** Whether it is a CORS preflight request. */
