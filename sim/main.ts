@@ -21,6 +21,7 @@
  * `upgrades` is `cluster` with servers that are upgraded, rolled back and finalized.
  * `queues` runs replicas with both kinds of groups, on topics that keep unfinished records.
  * `jobs` compares their job ids, states, cancellations and priorities with a model.
+ * `deletions` deletes and recreates their topics and groups during background work.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */

@@ -20,6 +20,7 @@ export type Subject =
   | "delays"
   | "queues"
   | "jobs"
+  | "deletions"
   | "archive"
   | "transactions"
   | "compaction"

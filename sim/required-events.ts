@@ -38,6 +38,16 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
     "combined.plain",
     "combined.inRounds",
   ],
+  deletions: [
+    ...STORAGE_EVENTS,
+    "deleted.queues",
+    "deleted.deadTopics",
+    "deleted.groups",
+    "outcomes.reject",
+    "outcomes.fail",
+    "schedules",
+    "redrives",
+  ],
   queues: [
     ...STORAGE_EVENTS,
     "removals.age",

@@ -26,6 +26,7 @@ export const SUBJECTS: readonly Subject[] = [
   "years",
   "queues",
   "jobs",
+  "deletions",
 ];
 
 /** The others run above a model of the log. */
@@ -42,6 +43,7 @@ export const SUBJECTS_WITH_LOG: readonly Subject[] = [
   "years",
   "queues",
   "jobs",
+  "deletions",
 ];
 
 /** Runs one seed. */
@@ -108,6 +110,10 @@ async function runOnce(options: RunOptions): Promise<RunResult> {
     case "jobs": {
       const { runJobs } = await import("./jobs/run.ts");
       return runJobs(options);
+    }
+    case "deletions": {
+      const { runDeletions } = await import("./deletions/run.ts");
+      return runDeletions(options);
     }
     case "years": {
       const { runYears } = await import("./years/run.ts");

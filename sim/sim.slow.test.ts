@@ -27,6 +27,7 @@ const SEEDS = {
   years: 1,
   queues: 1,
   jobs: 1,
+  deletions: 1,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -21,6 +21,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   years: 0.03,
   queues: 0.05,
   jobs: 0.1,
+  deletions: 0.1,
 };
 
 /**

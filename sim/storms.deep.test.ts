@@ -25,6 +25,7 @@ const SEEDS = {
   years: 2,
   queues: 4,
   jobs: 2,
+  deletions: 4,
 } as const;
 
 for (const subject of SUBJECTS) {

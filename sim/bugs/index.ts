@@ -15,6 +15,7 @@ import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { CORE_BUGS } from "./core-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
+import { DELETION_BUGS } from "./deletion-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
 import { GREEDY_BUGS } from "./greedy-bugs.ts";
@@ -55,6 +56,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...YEARS_BUGS,
   ...QUEUE_BUGS,
   ...JOB_BUGS,
+  ...DELETION_BUGS,
 ];
 
 /** The bugs that have a finder. */

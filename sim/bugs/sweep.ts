@@ -5,6 +5,7 @@ import type { Finder, Mistake, Trial } from "./bug.ts";
 import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
+import { DELETION_BUGS } from "./deletion-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
 import { GREEDY_BUGS } from "./greedy-bugs.ts";
 import { JOB_BUGS } from "./job-bugs.ts";
@@ -37,6 +38,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
   years: "years-",
   queues: "queues-",
   jobs: "jobs-",
+  deletions: "deletions-",
 };
 
 /** The smallest subject that runs the mistake, and the simulated minutes of each seed. */
@@ -56,6 +58,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (TIERING_BUGS.includes(bug)) return { subject: "tiering", minutes: 0.03 };
   if (QUEUE_BUGS.includes(bug)) return { subject: "queues", minutes: 0.1 };
   if (JOB_BUGS.includes(bug)) return { subject: "jobs", minutes: 0.5 };
+  if (DELETION_BUGS.includes(bug)) return { subject: "deletions", minutes: 0.2 };
   if (YEARS_BUGS.includes(bug)) return { subject: "years", minutes: 0.05 };
   if (bug.file.includes("/core/modern/")) return { subject: "modern-groups", minutes: 1 };
   if (bug.file.startsWith("src/groups/kafka/core")) return { subject: "groups", minutes: 1 };

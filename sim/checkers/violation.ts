@@ -80,6 +80,8 @@
  *
  * Jobs: J1 to J9, see `sim/jobs/run.ts`.
  *
+ * Deletions: H1 to H3, see `sim/deletions/run.ts`.
+ *
  * The chaos run uses a code only for the same rule. Its own rules have names, such as `stale-end`.
  */
 export interface Violation {
