@@ -42,9 +42,34 @@ export function zeroKeepsAll(source: string): string {
 
 export const RETENTION_UNFINISHED = "retention.unfinished";
 
+/**
+ * What age and size limits do with records that a group has not finished:
+ *
+ * - `workers`, the default, waits for the worker groups that exist.
+ * - `keep` also waits for Kafka groups, and keeps all records while the topic has no group.
+ * - `delete` waits for no group.
+ */
+export type UnfinishedPolicy = "workers" | "keep" | "delete";
+
+export function unfinishedPolicyOf(settings: TopicSettings | undefined): UnfinishedPolicy {
+  const value = settings?.[RETENTION_UNFINISHED];
+  return value === "keep" || value === "delete" ? value : "workers";
+}
+
 /** Whether age and size limits delete a record only after every group of the topic has finished it. */
 export function keepsUnfinished(settings: TopicSettings | undefined): boolean {
-  return settings?.[RETENTION_UNFINISHED] === "keep";
+  return unfinishedPolicyOf(settings) === "keep";
+}
+
+/** Whether age and size limits wait for the topic's worker groups. */
+export function waitsForWorkers(settings: TopicSettings | undefined): boolean {
+  return unfinishedPolicyOf(settings) !== "delete";
+}
+
+/** The policy in a summary of a topic's retention. Empty for the default. */
+export function unfinishedText(settings: TopicSettings | undefined): string {
+  const texts = { workers: "", keep: "keeps unfinished", delete: "deletes unfinished" };
+  return texts[unfinishedPolicyOf(settings)];
 }
 
 /** The setting that the option `keepUnfinished` stands for. */
@@ -56,6 +81,7 @@ export function unfinishedSetting(keeps: boolean): TopicSettings {
 export interface GroupProgress {
   readonly group: string;
   readonly offset: number;
+  readonly isKafka?: boolean;
   /**
    * Set if the partition has this group's dead letters. Each letter below this offset was discarded, or was redriven
    * and is finished. `offset` covers only redriven letters, because the topic's own limits may delete the others.
@@ -71,13 +97,16 @@ export interface GroupProgress {
 /** The progress of each group of a topic. */
 export type ProgressLookup = (topic: TopicState, partition: number) => readonly GroupProgress[];
 
+/** The groups that a `ProgressLookup` must include. A problem with the Kafka groups affects only `all`. */
+export type GroupKinds = "workers" | "all";
+
 /** Gives retention on the leader access to consumer group progress, so that it can keep unfinished records. */
 export interface RetentionGuard {
   /**
    * Returns the consumer groups' progress, for planning which records to delete. It is only an estimate, because it may
-   * include uncommitted progress. Rejects if the state of Kafka groups or of worker groups cannot be loaded.
+   * include uncommitted progress. Rejects if the state of these groups is not loaded.
    */
-  estimate(): Promise<ProgressLookup>;
+  estimate(kinds: GroupKinds): Promise<ProgressLookup>;
   /** Group progress for logging and for backlog limits. Groups that are not loaded are omitted. */
   readonly loadedProgress: ProgressLookup;
   /** Whether `loadedProgress` has all groups that can make progress on this server. */
@@ -90,6 +119,7 @@ export interface RetentionGuard {
    * because, as in Kafka, they may refer to a deleted offset. Rejects in the same cases as `estimate`.
    */
   removing(
+    kinds: GroupKinds,
     topics: ReadonlySet<string>,
     propose: (progressOf: ProgressLookup) => Promise<void>,
   ): Promise<void>;

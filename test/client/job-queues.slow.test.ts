@@ -126,10 +126,10 @@ test("a dead-letter queue takes settings before its first letter, and keeps redr
   assert.deepEqual(await retain("jobs.mailer.dead"), [3]);
 });
 
-test("with damaged group state, only other topics lose records", async (t) => {
+test("with damaged group state, only topics that wait for no group lose records", async (t) => {
   const { agent, client, heard, produce, retain } = await start(t);
   await client.createTopic("jobs", KEEP);
-  await client.createTopic("logs", { retention: { bytes: 1 } });
+  await client.createTopic("logs", { retention: { bytes: 1, keepUnfinished: false } });
   for (const topic of ["jobs", "logs"]) await produce(topic, ["a", "b"]);
   await client.topic("jobs").consumer("mailer", ONCE).run(rejectBad);
   await agent.replica.append(
@@ -167,12 +167,12 @@ test("the setting is rejected with compaction, and below feature level 7", async
   await assert.rejects(client.createTopic("jobs", { ...KEEP, compact: true }), /a compacted topic/);
   await assert.rejects(client.createTopic("jobs", KEEP), /feature level 7/);
   const settings = { "retention.unfinished": "Keep" };
-  await assert.rejects(client.createTopic("jobs", { settings }), /"delete" or "keep"/);
+  await assert.rejects(client.createTopic("jobs", { settings }), /"workers", "keep" or "delete"/);
 });
 
 test("the server logs the deletion of unfinished records, and the next worker hears of it", async (t) => {
   const { client, heard, produce, retain } = await start(t);
-  await client.createTopic("jobs", { retention: { bytes: 1 } });
+  await client.createTopic("jobs", { retention: { bytes: 1, keepUnfinished: false } });
   await client.topic("jobs").consumer("mailer", ONCE).run(rejectBad);
   await produce("jobs", ["a", "b", "c"]);
   await retain("jobs");

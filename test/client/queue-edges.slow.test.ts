@@ -56,7 +56,7 @@ test("two processes that open new queues at the same moment both succeed, withou
   }
 });
 
-test("an existing topic is never changed, and options that it lacks fail a test", async (t) => {
+test("an existing topic is never changed, and options that it contradicts are rejected", async (t) => {
   await using server = await startTestServer({ topics: ["plain"], failOnError: true });
   const warnings = warningsIn(t);
   const client = server.client();
@@ -65,13 +65,14 @@ test("an existing topic is never changed, and options that it lacks fail a test"
   await client.queue("kept", { retention });
   const { settings } = await client.describeTopic("kept");
   assert.notEqual(settings["retention.unfinished"], "keep");
-  assert.equal(warnings.join(), "");
-  await client.queue("kept", { retention: { ms: 2 * HOUR_MS } });
-  await assert.rejects(server.idle(), /"kept" already exists .*retention\.ms is 3600000/);
+  await assert.rejects(client.queue("kept", { retention: { ...retention, ms: 2 * HOUR_MS } }), {
+    code: "INVALID_ARGUMENT",
+    message: /"kept" already exists .*retention\.ms is 3600000/,
+  });
   assert.deepEqual((await client.describeTopic("kept")).settings, settings);
 
   const plain = await client.queue("plain");
-  assert.match(warnings.join(), /"plain" already exists .*priorities/);
+  assert.equal(warnings.join(), "");
   await server.idle();
   const { id } = await plain.add(1, { priority: "high" });
   await assert.rejects(server.idle(), /"priority" is ignored/);

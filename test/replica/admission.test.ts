@@ -196,6 +196,17 @@ test("low disk space stops the largest kept backlog, and a smaller one before it
   assert.deepEqual(await rejecting(1.01), ["orders", "mails"]);
 });
 
+test("low disk space stops a topic whose retention limit waits for a worker group", async (t) => {
+  const limit = { "retention.ms": "1000000" };
+  const { put, setFree, rig } = await startRoom(t, { orders: limit });
+  await rig.replica.appends.changeTopic({ kind: "create", name: "unread", settings: limit });
+  await put("orders", 200_000);
+  await put("unread", 150_000);
+  await setFree(1.5);
+  assert.match((await put("orders", 1))?.message ?? "", /disk space is low.*the group "billing"/);
+  assert.equal(await put("unread", 1), undefined);
+});
+
 for (const other of ["clicks", "default"]) {
   test(`low disk space stops no kept topic if ${other} is the main use`, async (t) => {
     const { put, setFree } = await startRoom(t, { orders: KEEP, clicks: {} });

@@ -179,13 +179,16 @@ test("due records wait for their topic's backlog, and those of other topics pass
 });
 
 test("outputs, dead letters, leases and commands each have their own part of the reserve", async (t) => {
-  const { rig, put, setFree, endOf } = await startRoom(t, { orders: KEEP, mails: {} });
+  const { rig, put, setFree, endOf } = await startRoom(t, {
+    orders: {},
+    mails: { "retention.unfinished": "delete" },
+  });
   await rig.produce(["a", "b", "c", "d", "e", "f"]);
   await setFree(0.9);
   assert.match((await put("mails", 1))?.message ?? "", /nearly full/);
   await assert.rejects(send(rig, [later("a", { delayMs: 1 })]), /nearly full/);
   assert.deepEqual(await rig.report(withOutput(await rig.leaseOne(), "mails")), []);
-  // Finishing a record of a topic without the setting frees no space.
+  // Finishing a record of a topic that does not wait for workers frees no space.
   const results = [withOutput(await rig.leaseOne({ topic: "mails" }), "mails")];
   assert.equal((await rig.work({ topic: "mails", results })).refused.length, 1);
 

@@ -1,4 +1,4 @@
-/** What the disk warnings say about the records that `retention.unfinished=keep` protects. */
+/** What the disk warnings say about the records that groups keep retention from deleting. */
 import { isDerivedName } from "#base";
 import type { GroupBacklog, KeptSurvey } from "#cluster/replica";
 import { topicNameCharsMax } from "../../base/limits.ts";

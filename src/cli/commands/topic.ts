@@ -229,7 +229,7 @@ function addSettings(command: Command, partitions: string): void {
     )
     .option(
       "--keep-unfinished",
-      "let retention remove a record only after every group has finished it; undo it with --set retention.unfinished=delete",
+      "make retention also wait for Kafka groups and for the first group; undo it with --set retention.unfinished=workers",
     )
     .option(
       "--backlog-bytes-max <size>",

@@ -3,10 +3,10 @@ import {
   backlogLimitOf,
   compactionOf,
   deferredUntilOf,
-  keepsUnfinished,
   partitionLabel,
   recordsIn,
   retentionOf,
+  unfinishedText,
   storedSettings,
 } from "#base";
 import type { PartitionCompaction, TopicInfo } from "#base";
@@ -51,7 +51,7 @@ function retentionInWords(topic: TopicInfo): string {
   const age = retentionMs < 0 ? "" : `${retentionMs} ms`;
   const size = retentionBytes < 0 ? "" : `${retentionBytes} bytes`;
   const forever = age + size === "" && state !== "enabled" ? "forever" : "";
-  const kept = keepsUnfinished(topic.settings) ? "keeps unfinished" : "";
+  const kept = unfinishedText(topic.settings);
   return [age, size, forever, kept, STATES[state]].filter((part) => part !== "").join(", ");
 }
 

@@ -43,7 +43,7 @@ interface Closable {
 }
 
 const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, dots, underscores and hyphens.`;
-const NEW_TOPIC: TopicForm = { ...formOf(DEFAULT_PARTITIONS, {}), keepsUnfinished: undefined };
+const NEW_TOPIC: TopicForm = { ...formOf(DEFAULT_PARTITIONS, {}), unfinished: undefined };
 
 /**
  * Asks the user to confirm a retention of 0, which deletes all records. On the command line, 0 keeps all records, so
@@ -271,23 +271,20 @@ function Partitions({ form, onChange, min, hint }: PartitionsProps): VNode {
 }
 
 function Unfinished({ form, onChange, isNew }: FormProps & { readonly isNew?: true }): VNode {
-  const chosen = form.keepsUnfinished ? "keep" : "delete";
   return (
-    <Field
-      label="Unfinished records"
-      hint="For a job queue, keep them so that retention never drops a job."
-    >
+    <Field label="Unfinished records" hint="Choose which groups retention waits for.">
       {(control) => (
         <select
           {...control}
-          value={form.keepsUnfinished === undefined ? "" : chosen}
+          value={form.unfinished ?? ""}
           onChange={({ currentTarget: { value } }) =>
-            onChange({ ...form, keepsUnfinished: value === "" ? undefined : value === "keep" })
+            onChange({ ...form, unfinished: (value || undefined) as TopicForm["unfinished"] })
           }
         >
           {isNew && <option value="">Server default</option>}
-          <option value="delete">Delete at the retention limits</option>
+          <option value="workers">Keep for existing worker groups</option>
           <option value="keep">Keep until every group has finished them</option>
+          <option value="delete">Delete at the retention limits</option>
         </select>
       )}
     </Field>

@@ -30,9 +30,12 @@ test("the form of a topic sends only changes, and removes what was deleted", () 
 });
 
 test("the form of a new topic can override the server's default for unfinished records", () => {
-  const fresh = { ...form, keepsUnfinished: undefined };
+  const fresh = { ...form, unfinished: undefined };
   assert.deepEqual(changedSettings(fresh, fresh), {});
-  assert.deepEqual(changedSettings(fresh, form), { "retention.unfinished": "delete" });
+  assert.deepEqual(changedSettings(fresh, form), { "retention.unfinished": "workers" });
+  assert.deepEqual(changedSettings(form, { ...form, unfinished: "delete" }), {
+    "retention.unfinished": "delete",
+  });
 });
 
 test("the form of a topic sets and removes the backlog limit", () => {

@@ -3,8 +3,9 @@ import {
   BACKLOG_BYTES_MAX,
   invalid,
   isUnlimited,
-  keepsUnfinished,
   RETENTION_UNFINISHED,
+  type UnfinishedPolicy,
+  unfinishedPolicyOf,
   type TopicSettings,
   zeroRetentions,
 } from "#base";
@@ -25,7 +26,7 @@ export interface TopicForm {
   readonly size: Amount;
   readonly backlog: Amount;
   /** Undefined gives a new topic the server's default. */
-  readonly keepsUnfinished: boolean | undefined;
+  readonly unfinished: UnfinishedPolicy | undefined;
   /** The other settings, as lines `name=value`. */
   readonly others: string;
 }
@@ -59,7 +60,7 @@ export function formOf(partitions: number, settings: TopicSettings): TopicForm {
     age: amountOf(settings[AGE], TIME_UNITS, "d"),
     size: amountOf(settings[SIZE], BYTE_UNITS, "GiB"),
     backlog: amountOf(settings[BACKLOG_BYTES_MAX], BYTE_UNITS, "GiB"),
-    keepsUnfinished: keepsUnfinished(settings),
+    unfinished: unfinishedPolicyOf(settings),
     others: lines.join("\n"),
   };
 }
@@ -83,9 +84,7 @@ function settingsOf(form: TopicForm): Map<string, string> {
   limit(AGE, age, TIME_UNITS);
   limit(SIZE, size, BYTE_UNITS);
   limit(BACKLOG_BYTES_MAX, backlog, BYTE_UNITS);
-  if (form.keepsUnfinished !== undefined) {
-    settings.set(RETENTION_UNFINISHED, form.keepsUnfinished ? "keep" : "delete");
-  }
+  if (form.unfinished !== undefined) settings.set(RETENTION_UNFINISHED, form.unfinished);
   for (const line of others.split("\n").filter((each) => each.trim() !== "")) {
     const at = line.indexOf("=");
     if (at < 1) throw invalid(`"${line}" is not a valid setting: enter one name=value per line`);
@@ -126,7 +125,7 @@ export function statedUnlimited({ age, size }: TopicForm): TopicSettings {
  */
 export function deletesAllRecords(from: TopicForm, to: TopicForm): boolean {
   try {
-    return !to.keepsUnfinished && zeroRetentions(changedSettings(from, to)).length > 0;
+    return to.unfinished !== "keep" && zeroRetentions(changedSettings(from, to)).length > 0;
   } catch {
     return false;
   }

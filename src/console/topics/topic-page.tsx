@@ -5,7 +5,7 @@ import {
   checkTopicName,
   DEFAULT_TOPIC,
   isDerivedName,
-  keepsUnfinished,
+  waitsForWorkers,
   printable,
   unknownTopic,
 } from "#base";
@@ -123,7 +123,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       {header}
       <Problem error={error ?? permissions.error} />
       {data && name !== DEFAULT_TOPIC && <OpenTransaction topic={name} />}
-      {(keepsUnfinished(data?.topic.settings) || isDerivedName(name)) && (
+      {data && (waitsForWorkers(data.topic.settings) || isDerivedName(name)) && (
         <HeldRecords topic={name} />
       )}
       {data && <CompactionProblem topic={data.topic} />}

@@ -1,5 +1,5 @@
 /** The totals of topics, with their rates. */
-import { keepsUnfinished, retentionOf, TOPIC_SORTS, type TopicSort } from "#base";
+import { retentionOf, TOPIC_SORTS, type TopicSort, unfinishedText } from "#base";
 import type { SortedPageOptions, TopicInfo, TopicTotals, TopicTotalsPage } from "#clients/browser";
 import { formatBytes, formatPeriod } from "../kit/index.ts";
 import * as limits from "../limits.ts";
@@ -77,5 +77,5 @@ export function retentionText(settings: TopicInfo["settings"]): string | undefin
     ...(retentionBytes < 0 ? [] : [formatBytes(retentionBytes)]),
   ];
   if (limits.length === 0) return undefined;
-  return [...limits, ...(keepsUnfinished(settings) ? ["keeps unfinished"] : [])].join(", ");
+  return [...limits, unfinishedText(settings)].filter((part) => part !== "").join(", ");
 }

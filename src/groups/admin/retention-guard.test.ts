@@ -13,6 +13,8 @@ const TOPICS = [
 const NAMES = new Set(TOPICS.map(({ name }) => name));
 const PROGRESS: GroupProgress = { group: "billing", offset: 10 };
 
+const UNSETTLED = [{ group: "", offset: 0, lettersFrom: 0 }];
+
 /** One native group has made `PROGRESS` in every topic. There are no Kafka groups. */
 function setUp(pendingEntries: Uint8Array[] = []): {
   fence: RemovalFence;
@@ -30,10 +32,10 @@ function setUp(pendingEntries: Uint8Array[] = []): {
   };
 }
 
-/** The progress in each topic on which retention would base a removal. Without any, it keeps all records. */
+/** The progress in each topic on which retention would base a removal. */
 async function plannedProgress(guard: GroupRetentionGuard): Promise<unknown> {
   let progress: unknown;
-  await guard.removing(NAMES, (progressOf) => {
+  await guard.removing("all", NAMES, (progressOf) => {
     progress = TOPICS.map((topic) => progressOf(topic, 0));
     return Promise.resolve();
   });
@@ -43,7 +45,7 @@ async function plannedProgress(guard: GroupRetentionGuard): Promise<unknown> {
 test("retention sees no progress in a topic while it is pinned", async () => {
   const { fence, guard } = setUp();
   const duringReset = await fence.pinning("orders", () => plannedProgress(guard));
-  assert.deepEqual(duringReset, [[], [PROGRESS]]);
+  assert.deepEqual(duringReset, [UNSETTLED, [PROGRESS]]);
   assert.deepEqual(await plannedProgress(guard), [[PROGRESS], [PROGRESS]]);
 });
 
@@ -53,13 +55,25 @@ test("retention sees no progress in a topic while a first assignment is being co
   const { id: memberId } = lab.enter();
   lab.sync(memberId, 1, { assignments: [{ memberId, assignment: assignment("orders") }] });
   const { guard } = setUp(lab.entries.map(({ payload }) => payload));
-  assert.deepEqual(await plannedProgress(guard), [[], [PROGRESS]]);
+  assert.deepEqual(await plannedProgress(guard), [UNSETTLED, [PROGRESS]]);
+});
+
+test("only a lookup of all groups needs the Kafka groups", async () => {
+  const consumers = { table: { progressIn: () => [PROGRESS] } };
+  const options = { consumers, kafka: { running: { table: undefined } } };
+  const guard = new GroupRetentionGuard(options as unknown as GroupRetentionGuardOptions);
+  await assert.rejects(guard.estimate("all"), /not loaded yet/);
+  const progressOf = await guard.estimate("workers");
+  assert.deepEqual(
+    TOPICS.map((topic) => progressOf(topic, 0)),
+    [[PROGRESS], [PROGRESS]],
+  );
 });
 
 test("a change waits for a proposed removal from its topic", async () => {
   const { fence, guard } = setUp();
   const committed = new Deferred<void>();
-  const removal = guard.removing(new Set(["orders"]), () => committed.promise);
+  const removal = guard.removing("all", new Set(["orders"]), () => committed.promise);
   const started: string[] = [];
   const changes = [...NAMES].map((name) =>
     fence.pinning(name, () => Promise.resolve(started.push(name))),

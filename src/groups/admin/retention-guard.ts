@@ -1,9 +1,8 @@
 /**
- * Reports the progress of native and Kafka consumer groups to retention, so that it does not delete unprocessed records
- * from topics with `retention.unfinished=keep`.
+ * Reports the progress of worker groups and Kafka groups to retention, so that it does not delete unfinished records.
  */
 import { ProglogError } from "#base";
-import type { GroupProgress, ProgressLookup, RetentionGuard, TopicState } from "#base";
+import type { GroupKinds, GroupProgress, ProgressLookup, RetentionGuard, TopicState } from "#base";
 import { assignedTopicsIn, changedPartitionsIn, groupIdIn } from "#groups/kafka/core";
 import type { GroupTable, TopicKey } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
@@ -16,6 +15,9 @@ export interface GroupRetentionGuardOptions {
   readonly consumers: ConsumerControl;
   readonly fence: RemovalFence;
 }
+
+/** Stands for a group whose position is about to change, so it may need any record. */
+const UNSETTLED: readonly GroupProgress[] = [{ group: "", offset: 0, lettersFrom: 0 }];
 
 export class GroupRetentionGuard implements RetentionGuard {
   readonly #options: GroupRetentionGuardOptions;
@@ -36,28 +38,30 @@ export class GroupRetentionGuard implements RetentionGuard {
     return consumers.table !== undefined && !isLoading;
   }
 
-  estimate(): Promise<ProgressLookup> {
-    return this.#withGroups((workers, { table }) => Promise.resolve(lookupIn(workers, table)));
+  estimate(kinds: GroupKinds): Promise<ProgressLookup> {
+    return this.#withGroups(kinds, (workers, kafka) =>
+      Promise.resolve(lookupIn(workers, kafka?.table)),
+    );
   }
 
   removing(
+    kinds: GroupKinds,
     topics: ReadonlySet<string>,
     propose: (progressOf: ProgressLookup) => Promise<void>,
   ): Promise<void> {
     const { consumers, fence } = this.#options;
-    return this.#withGroups((workers, kafka) =>
+    return this.#withGroups(kinds, (workers, kafka) =>
       workers.whenCommitted(() => {
-        if (consumers.table !== workers || kafka.coordinator.table !== kafka.table) {
+        if (consumers.table !== workers || kafka?.coordinator.table !== kafka?.table) {
           throw notCoordinating();
         }
-        const progressOf = lookupIn(workers, kafka.table);
-        const rewound = rewoundTopicIds(kafka);
-        const isJoined = joinedTopics(kafka);
-        // Retention must not delete from a topic in which a group may be about to start or rewind. Report no groups for
-        // that topic: with `retention.unfinished=keep`, a topic without groups keeps all its records.
+        const progressOf = lookupIn(workers, kafka?.table);
+        const rewound = kafka && rewoundTopicIds(kafka);
+        const isJoined = kafka && joinedTopics(kafka);
+        // Retention must not delete from a topic in which a group may be about to start or rewind.
         const settledOf: ProgressLookup = (topic, partition) =>
-          fence.isPinned(topic.name) || rewound.has(topic.id) || isJoined(topic)
-            ? []
+          fence.isPinned(topic.name) || rewound?.has(topic.id) || isJoined?.(topic)
+            ? UNSETTLED
             : progressOf(topic, partition);
         return fence.removing(topics, propose(settledOf));
       }),
@@ -65,11 +69,12 @@ export class GroupRetentionGuard implements RetentionGuard {
   }
 
   /**
-   * Calls `use` with the native and the Kafka groups. Retention must keep records for Kafka groups even if this leader
-   * has no Kafka port, because their consumers may resume under a later leader that has one.
+   * Calls `use` with the worker groups, and for `all` with the Kafka groups too. Retention must keep records for Kafka
+   * groups even if this leader has no Kafka port, because their consumers may resume under a later leader that has one.
    */
   async #withGroups<T>(
-    use: (workers: ConsumerTable, kafka: LoadedGroups) => Promise<T>,
+    kinds: GroupKinds,
+    use: (workers: ConsumerTable, kafka: LoadedGroups | undefined) => Promise<T>,
   ): Promise<T> {
     const { consumers, kafka } = this.#options;
     if (consumers.damage !== undefined) throw consumers.damage;
@@ -77,10 +82,10 @@ export class GroupRetentionGuard implements RetentionGuard {
     // without a Kafka port does not load the Kafka groups in advance. On such a server, `kafka.use` loads them on
     // demand.
     const workers = consumers.table;
-    if (workers === undefined || !this.isLoaded) {
+    if (workers === undefined || (kinds === "all" && !this.isLoaded)) {
       throw new ProglogError("UNAVAILABLE", "the consumer groups are not loaded yet");
     }
-    return kafka.use((groups) => use(workers, groups));
+    return kinds === "all" ? kafka.use((groups) => use(workers, groups)) : use(workers, undefined);
   }
 }
 
@@ -108,7 +113,7 @@ function addKafkaGroups(
 ): void {
   for (const group of table.readersOf(topic)) {
     const committed = table.offset(group, { topicId: topic.id, partition })?.offset ?? 0;
-    all.push({ group, offset: Math.max(0, committed) });
+    all.push({ group, offset: Math.max(0, committed), isKafka: true });
   }
 }
 

@@ -74,9 +74,8 @@ export interface TopicRetention {
   readonly ms?: RetentionLimit | undefined;
   readonly bytes?: RetentionLimit | undefined;
   /**
-   * If true, retention deletes a record only after every consumer group of the topic has finished it. Use this for job
-   * queues.
-   * @defaultValue `false`, unless the server has `topic-keep-unfinished`
+   * By default, retention waits for the topic's existing worker groups. If true, it also waits for Kafka groups, and
+   * deletes nothing while the topic has no group. If false, it waits for no group.
    */
   readonly keepUnfinished?: boolean | undefined;
 }

@@ -3,21 +3,27 @@ import {
   checkConsumerName,
   DEFAULT_TOPIC,
   hasCode,
+  hasCompactPolicy,
   hasPriorities,
   limits,
   pause,
   ProglogError,
   rejected,
+  retentionOf,
+  storedSettings,
   topicDifference,
+  unfinishedPolicyOf,
 } from "#base";
 import type { TopicInfo } from "#base";
 import { Admin } from "../admin/admin.ts";
 import { checkName, type CreateTopicOptions, topicChangeOf } from "../admin/options.ts";
 import { mustBe } from "../worker/options.ts";
 import { checkQueueOptions } from "./mistakes.ts";
-import { type QueuePorts, reportIgnored } from "./ports.ts";
+import type { QueueContext, QueuePorts } from "./ports.ts";
 import { Queue } from "./queue.ts";
 import type { QueueSettings } from "./types.ts";
+
+type QueueName = Pick<QueueContext, "topic" | "group">;
 
 const OPTIONS = {
   group: true,
@@ -49,17 +55,11 @@ export async function openQueue<Input, Output>(
 
   const admin = new Admin(ports.admin);
   const existing = await findOrCreate(ports, admin, topic, create && wanted, signal);
-  const difference = existing && topicDifference(topicChangeOf(topic, wanted), existing);
-  if (existing !== undefined && difference !== undefined) {
-    if (topicDifference(given, existing) === undefined) ports.admin.warnings.once(difference);
-    else reportIgnored({ ports, topic }, difference);
-  }
-  if (create) {
-    await admin.createGroup(group, { topic, signal }).catch((error: unknown) => {
-      // A client that only adds jobs needs no group. The first worker creates it.
-      if (!hasCode(error, "PERMISSION_DENIED")) throw error;
-    });
-  }
+  const difference = existing && topicDifference(given, existing);
+  if (difference !== undefined) throw rejected(difference);
+  const needsGroup = existing !== undefined && keepUnfinished && checkKeepsJobs(existing);
+  const hasGroup = create && (await tryToCreateGroup(admin, { topic, group }, signal));
+  if (needsGroup && !hasGroup) await checkGroupExists(admin, { topic, group }, signal);
   const isPrioritized =
     existing === undefined ||
     hasPriorities({ settings: existing.settings, partitionCount: existing.partitions.length });
@@ -74,6 +74,59 @@ export async function openQueue<Input, Output>(
       return ports.priorities.latest(topic) ?? isPrioritized;
     },
   });
+}
+
+/** Throws if the topic can delete unfinished jobs. Returns true if only an existing worker group prevents that. */
+function checkKeepsJobs(topic: TopicInfo): boolean {
+  const settings = storedSettings(topic);
+  if (hasCompactPolicy(settings)) {
+    throw couldLoseJobs(topic.name, "it is compacted", "choose another name");
+  }
+  const policy = unfinishedPolicyOf(settings);
+  if (policy === "delete") {
+    const remedy = `run proglog topic set ${topic.name} --keep-unfinished, or pass retention: { keepUnfinished: false }`;
+    throw couldLoseJobs(topic.name, "it has retention.unfinished=delete", remedy);
+  }
+  const { retentionMs, retentionBytes } = retentionOf(settings);
+  return policy === "workers" && (retentionMs >= 0 || retentionBytes >= 0);
+}
+
+/** A client that only adds jobs may not create the group. The first worker then creates it. */
+async function tryToCreateGroup(
+  admin: Admin,
+  { topic, group }: QueueName,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  try {
+    await admin.createGroup(group, { topic, signal });
+    return true;
+  } catch (error) {
+    if (hasCode(error, "PERMISSION_DENIED")) return false;
+    throw error;
+  }
+}
+
+async function checkGroupExists(
+  admin: Admin,
+  { topic, group }: QueueName,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  try {
+    const { topics } = await admin.describeGroup(group, { signal });
+    if (topics.some((each) => each.topic === topic)) return;
+  } catch (error) {
+    if (!hasCode(error, "UNKNOWN_GROUP") && !hasCode(error, "PERMISSION_DENIED")) throw error;
+  }
+  const cause = `it has a retention limit, and the group "${group}" is missing or hidden from this client`;
+  throw couldLoseJobs(topic, cause);
+}
+
+function couldLoseJobs(
+  topic: string,
+  cause: string,
+  remedy = `run proglog topic set ${topic} --keep-unfinished`,
+): ProglogError {
+  return rejected(`the topic "${topic}" could delete unfinished jobs, because ${cause}: ${remedy}`);
 }
 
 /** Returns undefined if it has created the topic. Looking first lets clients without `administer` open a queue. */

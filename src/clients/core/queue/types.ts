@@ -7,7 +7,7 @@ import type {
   RunOptions,
 } from "../worker/consumer-types.ts";
 
-/** The options of `client.queue()`. `retention` and `backlogBytesMax` apply only to a new topic. */
+/** The options of `client.queue()`. The call rejects if an existing topic contradicts `retention` or `backlogBytesMax`. */
 export interface QueueSettings extends SignalOptions {
   /**
    * The consumer group that the queue's workers share.

@@ -5,7 +5,7 @@
  *     free space    rejected from there on
  *     2 reserves    records of the topics that keep the most unfinished records (`KeptSpace`)
  *     1 reserve     all records
- *     3/4           outputs of workers that drain a topic with `retention.unfinished=keep`
+ *     3/4           outputs of workers that drain a topic whose retention waits for them
  *     1/2           dead letters
  *     3/8           both, for records that precede a dead-lettered one (see `DiskUse`)
  *     1/4           the progress of groups
@@ -13,14 +13,7 @@
  * The rest is for operators' commands and for the entries that delete records, which are never rejected. Whatever the
  * free space, a topic also rejects records while it exceeds its `backlog.bytes.max`.
  */
-import {
-  backlogLimitOf,
-  isDerivedName,
-  isInternalTopic,
-  keepsUnfinished,
-  limitError,
-  ProglogError,
-} from "#base";
+import { backlogLimitOf, isDerivedName, isInternalTopic, limitError, ProglogError } from "#base";
 import type { DiskUse, Room } from "#base";
 import type { Partition } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -28,7 +21,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Backlogs } from "./backlogs.ts";
 import type { BacklogsDeps, GroupBacklog } from "./backlogs.ts";
-import { KeptSpace } from "./kept-space.ts";
+import { keepsForGroups, KeptSpace } from "./kept-space.ts";
 
 export interface AdmissionDeps extends BacklogsDeps {
   readonly consensus: Pick<Consensus, "isAlone" | "fullestVoter">;
@@ -137,7 +130,7 @@ export class Admission {
 
   #backlogLimitsOf(topic: Partition["topic"], freeBytes: number): readonly BacklogLimit[] {
     const bytesMax = backlogLimitOf(topic.settings);
-    const mayFillDisk = this.#isShortAt(freeBytes) && keepsUnfinished(topic.settings);
+    const mayFillDisk = this.#isShortAt(freeBytes) && keepsForGroups(topic.settings);
     if ((bytesMax < 0 && !mayFillDisk) || isInternalTopic(topic)) return UNLIMITED;
     const backlogLimits: BacklogLimit[] = [];
     if (bytesMax >= 0) {
@@ -174,7 +167,7 @@ function backlogError({ limit, backlog, takenBytes, bytesMax }: BacklogLimit): P
   const group = backlog.group.slice(0, baseLimits.topicNameCharsMax);
   const name = JSON.stringify(group);
   const bytes = backlog.bytes + takenBytes;
-  // Deleting a topic's last group ends its backlog, but makes it keep all records.
+  // With `retention.unfinished=keep`, deleting a topic's last group makes it keep all records.
   const command =
     limit === "backlog_bytes" ? "reset or delete the group" : "reset the group to the end";
   const remedy = `run or repair its consumers, or ${command}`;

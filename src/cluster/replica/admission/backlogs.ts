@@ -4,8 +4,9 @@
  * - *Unfinished* bytes are the records that the group still has to handle.
  * - *Kept* bytes reach from its oldest unfinished record to the end, because retention deletes only from the start.
  */
-import { problemOf } from "#base";
+import { keepsUnfinished, problemOf } from "#base";
 import type { Clock, GroupProgress, RetentionGuard } from "#base";
+import { keptLetters } from "#storage/log";
 import type { Log, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
 
@@ -85,8 +86,8 @@ export class Backlogs {
     for (const partition of topic.partitions) {
       const { appendedBytes } = log.topics.partition(partition) ?? partition;
       const all = progressOf?.(topic, partition.partition);
-      const countsAll = all === undefined || (all.length === 0 && query.kind === "kept");
-      for (const progress of countsAll ? [{ group: all && "", offset: 0 }] : all) {
+      const counted = query.kind === "kept" ? holdersAmong(all, partition, log) : all;
+      for (const progress of counted ?? [{ group: undefined, offset: 0 }]) {
         const sum = sums.get(progress.group) ?? { bytes: 0, errorBytes: 0, doubts: [] };
         sums.set(progress.group, sum);
         sum.bytes += appendedBytes - partition.appendedBytes;
@@ -160,6 +161,18 @@ export class Backlogs {
       this.#doubts.delete(topic);
     }
   }
+}
+
+/** Selects the groups that hold the partition's records. Undefined if all records count until the groups are loaded. */
+function holdersAmong(
+  all: readonly GroupProgress[] | undefined,
+  partition: Partition,
+  log: Log,
+): readonly GroupProgress[] | undefined {
+  const waitsForAll =
+    keepsUnfinished(partition.topic.settings) || keptLetters(partition, log.topics) === "always";
+  if (!waitsForAll) return all?.filter(({ isKafka }) => isKafka !== true) ?? [];
+  return all?.length === 0 ? [{ group: "", offset: 0 }] : all;
 }
 
 /** Counts all records from the oldest unfinished one on, or from the oldest unhandled dead letter on. */

@@ -1,13 +1,13 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Firsts, keepsUnfinished, sourcesOf } from "#base";
-import type { Clock } from "#base";
-import { keepsLetters } from "#storage/log";
+import { Firsts, retentionOf, sourcesOf, unfinishedPolicyOf } from "#base";
+import type { Clock, TopicSettings } from "#base";
+import { keptLetters } from "#storage/log";
 import type { Log, Partition } from "#storage/log";
 import * as logLimits from "../../../storage/log/limits.ts";
 import * as limits from "../limits.ts";
 import type { Backlogs, GroupBacklog } from "./backlogs.ts";
 
-/** How the records that `retention.unfinished=keep` protects use the disk. */
+/** How the records that groups hold use the disk. */
 export interface KeptSurvey {
   /** The topics that keep the most bytes, largest first. */
   readonly largest: readonly GroupBacklog[];
@@ -19,6 +19,14 @@ export interface KeptSpaceDeps {
   readonly log: Log;
   readonly clock: Clock;
   readonly backlogs: Backlogs;
+}
+
+/** Whether the topic's groups are to blame for its size. By default, they are only if it has a retention limit. */
+export function keepsForGroups(settings: TopicSettings): boolean {
+  const policy = unfinishedPolicyOf(settings);
+  if (policy !== "workers") return policy === "keep";
+  const { retentionMs, retentionBytes } = retentionOf(settings);
+  return retentionMs >= 0 || retentionBytes >= 0;
 }
 
 /** Decides which topics must stop growing when kept records are about to fill the disk. */
@@ -91,7 +99,7 @@ export class KeptSpace {
         if (++looks % logLimits.looksPerTurn === 0) await nextTurn();
       }
       const first = topic.partitions[0] as Partition;
-      if (!keepsUnfinished(topic.settings) && !keepsLetters(first, table)) continue;
+      if (!keepsForGroups(topic.settings) && keptLetters(first, table) !== "always") continue;
       const backlog = this.backlogOf(topic);
       if (backlog.bytes > 0) largest.add(backlog);
       keptBytes += backlog.bytes;

@@ -1,16 +1,23 @@
 /**
- * Proposes the removals that enforce age and size limits, and ensures that none deletes an unfinished record of a topic
- * with `retention.unfinished=keep`. The total size limit must also keep the dead letters of such a topic.
+ * Proposes the removals that enforce age and size limits, and ensures that none deletes a record that a group holds
+ * (see `UnfinishedPolicy`). The total size limit must also keep unhandled dead letters.
  *
  * A retention pass plans its removals from an estimate of the consumer groups' progress, which can be stale by the time
  * planning ends. So each removal is checked against the committed progress, in the same turn in which it is proposed.
- * If the progress is unavailable, nothing is removed from these topics.
+ * If the progress is unavailable, nothing is removed from the topics that wait for groups.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { isDerivedName, keepsUnfinished, ProglogError } from "#base";
-import type { GroupProgress, Observer, ProgressLookup, RetentionGuard } from "#base";
-import { encodeRemovals, keepsLetters } from "#storage/log";
-import type { FinishedOffsets, Log, Partition, Removal } from "#storage/log";
+import { DEFAULT_TOPIC_ID, isDerivedName, keepsUnfinished, ProglogError } from "#base";
+import type {
+  GroupKinds,
+  GroupProgress,
+  Observer,
+  ProgressLookup,
+  RetentionGuard,
+  TopicState,
+} from "#base";
+import { awaitedGroups, encodeRemovals, keptLetters, topicWithId } from "#storage/log";
+import type { FinishedOffsets, Log, LogStart, Partition, Removal } from "#storage/log";
 import * as logLimits from "../../../storage/log/limits.ts";
 import type { Appends } from "../appends/appends.ts";
 import type { LossLog } from "./loss-log.ts";
@@ -36,14 +43,17 @@ export interface Backlog extends GroupProgress {
 /** The limit that a removal enforces: one of the topic's own, or the total size limit. */
 export type Limit = "topic" | "total";
 
-/** The consumer groups' progress in topics with `retention.unfinished=keep`, at the start of a retention pass. */
+/** The consumer groups' progress in the topics that wait for them, at the start of a retention pass. */
 export interface Survey {
-  readonly hasTopics: boolean;
+  /** Whether a topic has `retention.unfinished=keep`. */
+  readonly hasKeptTopics: boolean;
   readonly finished: FinishedOffsets;
   readonly backlogs: readonly Backlog[];
 }
 
-const NO_GROUP: GroupProgress = { group: "", offset: 0 };
+const KINDS: readonly GroupKinds[] = ["workers", "all"];
+const KEEPS_ALL: GroupProgress = { group: "", offset: 0 };
+const KEEPS_NOTHING: GroupProgress = { group: "", offset: Infinity };
 
 export class GuardedRemovals {
   readonly #deps: GuardedRemovalsDeps;
@@ -53,31 +63,35 @@ export class GuardedRemovals {
   }
 
   async survey(): Promise<Survey> {
+    const { committedTopics } = this.#deps.log;
     const finished = new Map<Partition, number>();
     const backlogs: Backlog[] = [];
-    let hasTopics = false;
-    let progressOf: ProgressLookup | undefined;
+    const estimates = new Map<GroupKinds, ProgressLookup | undefined>();
+    let hasKeptTopics = false;
     let looks = 0;
-    topics: for (const topic of this.#deps.log.committedTopics.table.all) {
-      if (!keepsUnfinished(topic.settings)) continue;
-      hasTopics = true;
+    for (const topic of committedTopics.table.all) {
+      const kinds = awaitedGroups(topic, committedTopics);
+      if (kinds === undefined) continue;
+      hasKeptTopics ||= kinds === "all";
       for (const partition of topic.partitions) {
         const { lowestOffset, nextOffset } = partition;
         if (lowestOffset === nextOffset) continue;
         if (++looks % logLimits.looksPerTurn === 0) await nextTurn();
-        progressOf ??= await this.#estimate();
-        if (progressOf === undefined) break topics;
+        if (!estimates.has(kinds)) estimates.set(kinds, await this.#estimate(kinds));
+        const progressOf = estimates.get(kinds);
+        if (progressOf === undefined) break;
         const { group, offset } = slowestOf(progressOf, partition);
-        if (offset > lowestOffset) finished.set(partition, Math.min(offset, nextOffset));
+        if (offset > lowestOffset) finished.set(partition, offset);
         if (offset < nextOffset) backlogs.push({ partition, group, offset });
       }
     }
-    return { hasTopics, finished, backlogs };
+    return { hasKeptTopics, finished, backlogs };
   }
 
   /** Extends the result of `survey` for the total size limit. `backlogs` has only the unhandled dead letters. */
-  async surveyLetters(surveyed: FinishedOffsets): Promise<Omit<Survey, "hasTopics">> {
-    const { table } = this.#deps.log.committedTopics;
+  async surveyLetters(surveyed: FinishedOffsets): Promise<Omit<Survey, "hasKeptTopics">> {
+    const { committedTopics } = this.#deps.log;
+    const { table } = committedTopics;
     const finished = new Map(surveyed);
     const backlogs: Backlog[] = [];
     const partitions: Partition[] = [];
@@ -86,16 +100,17 @@ export class GuardedRemovals {
       if (!isDerivedName(topic.name)) continue;
       if (++looks % logLimits.looksPerTurn === 0) await nextTurn();
       const [first] = topic.partitions;
-      if (first === undefined || !keepsLetters(first, table)) continue;
+      if (first === undefined || keptLetters(first, table) === undefined) continue;
       finished.delete(first);
       if (first.lowestOffset < first.nextOffset) partitions.push(first);
     }
-    const progressOf = partitions.length === 0 ? undefined : await this.#estimate();
+    const progressOf = partitions.length === 0 ? undefined : await this.#estimate("workers");
     if (progressOf === undefined) return { finished, backlogs };
     for (const partition of partitions) {
       if (++looks % logLimits.looksPerTurn === 0) await nextTurn();
-      const { group, offset } = lettersOf(progressOf, partition);
-      finished.set(partition, this.#deletableEnd(progressOf, partition, "total"));
+      const { group, offset } = this.#lettersOf(progressOf, partition);
+      const waits = awaitedGroups(partition.topic, committedTopics) !== undefined;
+      finished.set(partition, Math.min(offset, waits ? (surveyed.get(partition) ?? 0) : Infinity));
       if (offset < partition.nextOffset) {
         backlogs.push({ partition, group, offset, isOfLetters: true });
       }
@@ -103,84 +118,146 @@ export class GuardedRemovals {
     return { finished, backlogs };
   }
 
-  async #estimate(): Promise<ProgressLookup | undefined> {
-    return this.#guard?.estimate().catch((error: unknown) => this.#report(error));
+  async #estimate(kinds: GroupKinds): Promise<ProgressLookup | undefined> {
+    return this.#guard?.estimate(kinds).catch((error: unknown) => this.#report(error));
   }
 
   /** Proposes at most `REMOVALS_MAX` removals. Resolves with the removals that were committed. */
   async propose(removals: readonly Removal[], limit: Limit): Promise<readonly Removal[]> {
-    const kept = new Map<Removal, Partition>();
-    for (const removal of removals) {
-      const partition = this.#keeping(removal, limit);
-      if (partition !== undefined) kept.set(removal, partition);
-    }
-    const others = removals.filter((removal) => !kept.has(removal));
-    if (others.length > 0) await this.#proposeUnguarded(others, limit);
-    return kept.size === 0 ? others : [...others, ...(await this.#proposeFinished(kept, limit))];
-  }
-
-  async #proposeUnguarded(removals: readonly Removal[], limit: Limit): Promise<void> {
-    const { appends, losses } = this.#deps;
-    const verify = (): void => this.#checkUnkept(removals, limit);
-    const logLosses = losses.prepare(removals);
-    await appends.propose({ kind: "removal", payload: encodeRemovals(removals), verify }, {});
-    logLosses();
-  }
-
-  async #proposeFinished(
-    planned: ReadonlyMap<Removal, Partition>,
-    limit: Limit,
-  ): Promise<readonly Removal[]> {
-    const topics = new Set(Array.from(planned.values(), ({ topic }) => topic.name));
     let committed: readonly Removal[] = [];
-    const propose = async (progressOf: ProgressLookup): Promise<void> => {
-      const removals: Removal[] = [];
-      for (const [removal, partition] of planned) {
-        const end = this.#deletableEnd(progressOf, partition, limit);
-        if (removal.offset <= end) removals.push(removal);
-      }
-      if (removals.length === 0) return;
-      // If only the source has the setting, other groups that read the dead-letter topic can lose records.
-      const unkept = removals.filter((removal) => this.#keeping(removal, "topic") === undefined);
-      const logLosses = this.#deps.losses.prepare(unkept);
-      const verify = (): void => this.#checkUnkept(unkept, "topic");
-      const payload = encodeRemovals(removals);
-      await this.#deps.appends.propose({ kind: "removal", payload, verify }, {});
-      logLosses();
-      committed = removals;
-    };
-    await this.#guard?.removing(topics, propose).catch((error: unknown) => this.#report(error));
+    for (const kinds of [undefined, ...KINDS]) {
+      const part = removals.filter((removal) => this.#awaitedBy(removal, limit) === kinds);
+      if (part.length === 0) continue;
+      const done = await (kinds === undefined
+        ? this.#commit(part, limit, undefined)
+        : this.#commitFinished(part, limit, kinds));
+      committed = committed.concat(done);
+    }
     return committed;
   }
 
-  #checkUnkept(removals: readonly Removal[], limit: Limit): void {
-    if (removals.every((removal) => this.#keeping(removal, limit) === undefined)) return;
-    const message =
-      "retention.unfinished=keep was set on a topic while its records were waiting to be deleted";
-    throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
+  /**
+   * Advances the log start, which deletes records of the `default` topic, as far as that topic's worker groups allow.
+   * Resolves with the progress of the group that keeps the log start from reaching the planned offset, if any.
+   */
+  async advanceStart(plan: () => LogStart): Promise<GroupProgress | undefined> {
+    const { log, appends, losses } = this.#deps;
+    const topic = topicWithId(log.topics, DEFAULT_TOPIC_ID) as TopicState;
+    let holder: GroupProgress | undefined;
+    const advance = async (slowest: GroupProgress): Promise<void> => {
+      let logLosses: (() => void) | undefined;
+      const planFinished = (): LogStart => {
+        const present = log.control.logStart;
+        let start = plan();
+        if (start.offset > Math.max(slowest.offset, present.offset)) {
+          holder = slowest;
+          start = log.retention.logStartAt(Math.max(slowest.offset, present.offset));
+        }
+        if (start.offset === present.offset && start.index === present.index) return present;
+        logLosses = losses.prepare([{ topicId: topic.id, partition: 0, offset: start.offset }]);
+        return start;
+      };
+      if (planFinished() === log.control.logStart) return;
+      await appends.propose({ kind: "logStart", plan: planFinished }, {});
+      logLosses?.();
+    };
+    if (this.#awaitedIn(topic) === undefined) {
+      await advance(KEEPS_NOTHING);
+      return undefined;
+    }
+    const partition = { topic, partition: 0, nextOffset: Infinity };
+    const isDone = await this.#removing("workers", new Set([topic.name]), (progressOf) =>
+      advance(slowestOf(progressOf, partition)),
+    );
+    // Segments whose records are already deleted can go even if the groups are unknown.
+    if (!isDone) await advance(KEEPS_ALL);
+    return holder;
+  }
+
+  async #commitFinished(
+    planned: readonly Removal[],
+    limit: Limit,
+    kinds: GroupKinds,
+  ): Promise<readonly Removal[]> {
+    const { log } = this.#deps;
+    const topics = new Set(planned.flatMap((each) => log.topics.withId(each.topicId)?.name ?? []));
+    let committed: readonly Removal[] = [];
+    await this.#removing(kinds, topics, async (progressOf) => {
+      const removals = planned.filter((removal) => {
+        const partition = log.topics.partition(removal);
+        if (partition === undefined || this.#awaitedBy(removal, limit) !== kinds) return false;
+        return removal.offset <= this.#deletableEnd(progressOf, partition, limit);
+      });
+      if (removals.length > 0) committed = await this.#commit(removals, limit, kinds);
+    });
+    return committed;
+  }
+
+  /** `checked` are the groups whose progress the removals were checked against. */
+  async #commit(
+    removals: readonly Removal[],
+    limit: Limit,
+    checked: GroupKinds | undefined,
+  ): Promise<readonly Removal[]> {
+    const { appends, losses } = this.#deps;
+    const verify = (): void => {
+      const isCovered = (removal: Removal): boolean =>
+        [checked, undefined].includes(this.#awaitedBy(removal, limit));
+      if (removals.every(isCovered)) return;
+      const message =
+        "a topic began to keep unfinished records while its records were waiting to be deleted";
+      throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
+    };
+    const logLosses = losses.prepare(removals);
+    await appends.propose({ kind: "removal", payload: encodeRemovals(removals), verify }, {});
+    logLosses();
+    return removals;
+  }
+
+  /** Resolves with false if the groups are unknown, or if `propose` fails. */
+  async #removing(...call: Parameters<RetentionGuard["removing"]>): Promise<boolean> {
+    const guard = this.#guard;
+    try {
+      await guard?.removing(...call);
+      return guard !== undefined;
+    } catch (error) {
+      this.#report(error);
+      return false;
+    }
   }
 
   /** The offset below which the limit may delete the partition's records. */
   #deletableEnd(progressOf: ProgressLookup, partition: Partition, limit: Limit): number {
-    const { topic, nextOffset } = partition;
+    const waits = this.#awaitedIn(partition.topic) !== undefined;
     return Math.min(
-      keepsUnfinished(topic.settings) ? slowestOf(progressOf, partition).offset : nextOffset,
-      this.#keepsLetters(partition, limit) ? lettersOf(progressOf, partition).offset : nextOffset,
+      waits ? slowestOf(progressOf, partition).offset : Infinity,
+      limit === "total" ? this.#lettersOf(progressOf, partition).offset : Infinity,
     );
   }
 
-  #keepsLetters(partition: Partition, limit: Limit): boolean {
-    return limit === "total" && keepsLetters(partition, this.#deps.log.topics);
+  /** The first dead letter that the total size limit must keep. */
+  #lettersOf(progressOf: ProgressLookup, partition: Partition): GroupProgress {
+    const kept = keptLetters(partition, this.#deps.log.topics);
+    if (kept === undefined) return KEEPS_NOTHING;
+    for (const { group, lettersFrom } of progressOf(partition.topic, partition.partition)) {
+      if (lettersFrom !== undefined) return { group, offset: lettersFrom };
+    }
+    return kept === "always" ? KEEPS_ALL : KEEPS_NOTHING;
   }
 
-  /**
-   * Returns the removal's partition if `retention.unfinished=keep` protects it from the limit, even if that setting
-   * is not committed yet. Otherwise returns undefined.
-   */
-  #keeping(removal: Removal, limit: Limit): Partition | undefined {
-    const partition = this.#deps.log.topics.partition(removal);
-    if (partition === undefined || keepsUnfinished(partition.topic.settings)) return partition;
-    return this.#keepsLetters(partition, limit) ? partition : undefined;
+  /** The groups whose progress the removal depends on. */
+  #awaitedBy(removal: Removal, limit: Limit): GroupKinds | undefined {
+    const { topics } = this.#deps.log;
+    const partition = topics.partition(removal);
+    if (partition === undefined) return undefined;
+    const hasLetters = limit === "total" && keptLetters(partition, topics) !== undefined;
+    return this.#awaitedIn(partition.topic) ?? (hasLetters ? "workers" : undefined);
+  }
+
+  /** Includes uncommitted changes, because a new leader may not know yet that they are committed. */
+  #awaitedIn(topic: TopicState): GroupKinds | undefined {
+    const { topics: table, committedTopics } = this.#deps.log;
+    return awaitedGroups(topic, { table, lacksEntries: committedTopics.lacksEntries });
   }
 
   /**
@@ -196,30 +273,25 @@ export class GuardedRemovals {
   /** Only logs the error, because a problem with the groups must not stop retention in other topics. */
   #report(error: unknown): undefined {
     if (!(error instanceof ProglogError)) throw error;
-    const reason = `retention is temporarily suspended for topics with retention.unfinished=keep: ${error.message}`;
+    const reason = `retention is temporarily suspended for topics that keep unfinished records: ${error.message}`;
     this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code, reason });
     return undefined;
   }
 }
 
-/** The first unhandled dead letter. If the group was deleted, all letters count, because a new one can redrive them. */
-function lettersOf(progressOf: ProgressLookup, { topic, partition }: Partition): GroupProgress {
-  for (const { group, lettersFrom } of progressOf(topic, partition)) {
-    if (lettersFrom !== undefined) return { group, offset: lettersFrom };
-  }
-  return NO_GROUP;
-}
-
+/** The progress of the slowest group that the topic waits for. */
 function slowestOf(
   progressOf: ProgressLookup,
-  { topic, partition, nextOffset }: Partition,
+  { topic, partition, nextOffset }: { topic: TopicState; partition: number; nextOffset: number },
 ): GroupProgress {
+  const waitsForAll = keepsUnfinished(topic.settings);
   let slowest: GroupProgress | undefined;
   for (const each of progressOf(topic, partition)) {
+    if (each.isKafka === true && !waitsForAll) continue;
     // A Kafka client can commit an offset beyond the end of the partition. Its group may then restart from the
     // beginning, so treat all records as unfinished.
     if (each.offset > nextOffset && each.offset < Infinity) return { group: each.group, offset: 0 };
     if (slowest === undefined || each.offset < slowest.offset) slowest = each;
   }
-  return slowest ?? NO_GROUP;
+  return slowest ?? (waitsForAll ? KEEPS_ALL : KEEPS_NOTHING);
 }

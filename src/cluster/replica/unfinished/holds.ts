@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ProglogError, retentionOf } from "#base";
-import type { Clock, RetentionHold } from "#base";
+import { DEFAULT_TOPIC, problemOf, ProglogError, retentionOf } from "#base";
+import type { Clock, GroupProgress, RetentionHold } from "#base";
 import type { Log, Partition, Partitions } from "#storage/log";
 import * as logLimits from "../../../storage/log/limits.ts";
 import * as limits from "../limits.ts";
@@ -37,9 +37,13 @@ export class Holds {
 
   /**
    * Recomputes `byTopic`. `TotalRetention` has deleted records up to the append time `cutAtMs`, so an unfinished record
-   * from before that time is beyond the total size limit.
+   * from before that time is beyond the total size limit. `defaultHolder` is the group that holds the `default` topic.
    */
-  async update(backlogs: readonly Backlog[], cutAtMs: number): Promise<void> {
+  async update(
+    backlogs: readonly Backlog[],
+    cutAtMs: number,
+    defaultHolder?: GroupProgress,
+  ): Promise<void> {
     const nowMs = this.#deps.clock.now();
     const byTopic = new Map<string, RetentionHold>();
     const first = this.#resumeAt;
@@ -48,6 +52,8 @@ export class Holds {
       if (step % logLimits.looksPerTurn === 0) await nextTurn();
       const at = (first + step) % backlogs.length;
       const { partition, group, offset: finishedTo, isOfLetters = false } = backlogs[at] as Backlog;
+      // Skip the read if no limit could have deleted the record.
+      if (cutAtMs === -Infinity && !isBeyondLimit(partition, Infinity)) continue;
       const offset = Math.max(finishedTo, partition.lowestOffset);
       const oldest = isOfLetters ? this.#oldestLetters : this.#oldest;
       let hold = oldest.get(partition);
@@ -63,7 +69,21 @@ export class Holds {
       const isOldest = hold.sinceMs < (byTopic.get(hold.topic)?.sinceMs ?? Infinity);
       if (isHeld && isOldest) byTopic.set(hold.topic, hold);
     }
+    const ofDefault = defaultHolder && (await this.#readDefault(defaultHolder));
+    if (ofDefault !== undefined) byTopic.set(DEFAULT_TOPIC, ofDefault);
     this.byTopic = byTopic;
+  }
+
+  async #readDefault({
+    group,
+    offset: finishedTo,
+  }: GroupProgress): Promise<RetentionHold | undefined> {
+    if (group === "") return undefined;
+    const { records } = this.#deps.log;
+    const offset = Math.max(finishedTo, records.lowestOffset);
+    const entry = await records.entryAt(offset).catch(problemOf);
+    if (entry === undefined || entry instanceof ProglogError) return undefined;
+    return { topic: DEFAULT_TOPIC, group, partition: 0, offset, sinceMs: entry.appendedAt };
   }
 
   async #read({ partition, group, offset }: Backlog): Promise<RetentionHold | undefined> {

@@ -6,7 +6,7 @@
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
  * about it is stored: after a leader change, the record is simply redelivered.
  */
-import { keepsUnfinished, NO_ROOM, ProglogError, Shares, recordSize } from "#base";
+import { NO_ROOM, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
 import { finish, requeue } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
@@ -97,7 +97,7 @@ export class WaitingResults {
   ): ProglogError | undefined {
     if (targets.length === 0) return undefined;
     // Outputs may use the disk reserve only if finishing their record lets retention free space.
-    const freesSpace = keepsUnfinished(this.#topics.withId(group.topicId)?.settings);
+    const freesSpace = waitsForWorkers(this.#topics.withId(group.topicId)?.settings);
     const use = offset < outcomes.deadBelow ? "unblocking" : "outputs";
     const full = room.diskRejection(freesSpace ? use : "records");
     if (full !== undefined) return full;

@@ -42,7 +42,7 @@ export class Waits {
     group.lastSkip = undefined;
     const log = lastSkip && logOf(topics, lastSkip.source);
     if (lastSkip !== undefined && log !== undefined && lastSkip.offset < log.lowestOffset) {
-      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise the retention limits or set retention.unfinished=keep`;
+      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise the retention limits or remove the setting retention.unfinished=delete`;
       const untilMs = context.nowMs + limits.deletionNoticeMs;
       this.#deletions.set(group, { wait: { reason: "records-deleted", message }, untilMs });
     }

@@ -29,7 +29,7 @@ const changeFields = {
       keep_unfinished: {
         type: "boolean",
         description:
-          "The limits delete a record only after every group of the topic has finished it.",
+          "By default, the limits wait for existing worker groups. With `true`, they also wait for Kafka groups and for the first group. With `false`, they wait for no group.",
       },
     },
     additionalProperties: false,

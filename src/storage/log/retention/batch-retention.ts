@@ -20,7 +20,7 @@ import type { TopicRow } from "../topics/table-layout.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
-import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
+import { deletableEnd, type FinishedOffsets } from "./unfinished.ts";
 
 /**
  * The maximum size of one read. Reads start at a single batch and then grow, because often only one batch has expired.
@@ -127,13 +127,14 @@ export class BatchRetention {
     topics: for (const topic of this.#committed.table.all) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
       const { settings } = topic;
-      if (topic.id < resumeAfter.topicId || keepsAll(topic, finished)) continue;
+      if (topic.id < resumeAfter.topicId) continue;
       const topicRule = ruleOf(settings, pass);
       if (topicRule === undefined) continue;
       for (const partition of topic.partitions) {
         if (++looks % limits.looksPerTurn === 0) await nextTurn();
         if (comparePartitions(partition, resumeAfter) <= 0) continue;
-        const endOffset = deletableEnd(partition, finished);
+        const endOffset = deletableEnd(partition, finished, this.#committed);
+        if (endOffset <= partition.lowestOffset) continue;
         const rule = endOffset === Infinity ? topicRule : { ...topicRule, endOffset };
         const isDue = this.#isDue(partition, rule);
         const { copy } = partition;

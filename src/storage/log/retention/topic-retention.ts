@@ -10,7 +10,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition, StoredTopic, TopicTable } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
-import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
+import { deletableEnd, type FinishedOffsets } from "./unfinished.ts";
 
 /** The maximum number of removals in one entry. */
 export const REMOVALS_MAX = 10_000;
@@ -35,6 +35,11 @@ export class TopicRetention {
    * unchanged: size-based removals end at segment boundaries, so the checks would have the same result.
    */
   #withoutExcess = "";
+  /**
+   * The partitions whose size is checked even while that key is unchanged, because their groups may have finished more
+   * records since the last pass, or may have been deleted.
+   */
+  readonly #held = new WeakSet<Partition>();
   /** The first index of the segment at which the last pass ran out of its read budget. */
   #resumeIndex = 0;
 
@@ -143,7 +148,6 @@ export class TopicRetention {
     for (const topic of this.#committed.table.all) {
       const looked = this.#look();
       if (looked !== undefined) await looked;
-      if (keepsAll(topic, finished)) continue;
       const { settings } = topic;
       const { retentionMs, retentionBytes } = retentionOf(settings);
       const expiry = expiryOf(settings);
@@ -151,7 +155,8 @@ export class TopicRetention {
       const oldEnd = retentionMs < 0 ? 0 : Math.min(oldEndOf(retentionMs), all.length - 1);
       const old = retentionMs < 0 ? undefined : oldOf(retentionMs);
       for (const partition of topic.partitions) {
-        const endOffset = deletableEnd(partition, finished);
+        const endOffset = deletableEnd(partition, finished, this.#committed);
+        if (endOffset < Infinity) this.#held.add(partition);
         if (partition.lowestOffset >= Math.min(partition.nextOffset, endOffset)) continue;
         const { lastAppendedAt } = partition;
         const isOld =
@@ -162,9 +167,8 @@ export class TopicRetention {
           removals.push(removalOfAll(partition));
           continue;
         }
-        // With `retention.unfinished=keep`, check the size even if segments and settings are unchanged. Consumer groups
-        // may have finished more records since the last pass, which makes those records removable.
-        const isLimited = retentionBytes >= 0 && (mayHaveExcess || endOffset < Infinity);
+        const wasHeld = endOffset < Infinity || this.#held.delete(partition);
+        const isLimited = retentionBytes >= 0 && (mayHaveExcess || wasHeld);
         const largeEnd = isLimited ? await lastWithBytesAfter(all, partition, retentionBytes) : 0;
         const segment = all[Math.max(oldEnd, largeEnd)];
         if (segment === undefined || segment === all[0]) continue;
