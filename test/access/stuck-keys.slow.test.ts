@@ -1,4 +1,4 @@
-/** The description of a group has keys only for clients that may read their records. */
+/** The description of a group has keys and errors only for clients that may read their records. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
@@ -56,3 +56,25 @@ for (const [through, servers] of [
     await until(async () => !(await seesKey(root)), "an unchecked caller gets the key");
   });
 }
+
+test("the errors of handlers need the permission to consume too", async (t) => {
+  const { as } = await startGuarded(t, POLICY, { model: DENY_MODEL });
+  const root = await as("root");
+  const clients = [root, await as("reader"), await as("monitor"), await as("denied")];
+  await root.http("POST /v1/records?topic=orders&create=true", { value: "" });
+  const { text } = await root.http(WORK, { max_leases: 1, wait_ms: 30_000 });
+  const { leases } = JSON.parse(text) as { leases: { lease: string }[] };
+  const failure = {
+    lease: leases[0]?.lease,
+    offset: 0,
+    outcome: "fail",
+    error: `${KEY} has no card`,
+  };
+  const failed = await root.http(WORK, { results: [failure], max_leases: 0 });
+  assert.equal(failed.status, 200, failed.text);
+  assert.deepEqual(await Promise.all(clients.map(seesKey)), [true, true, false, false]);
+
+  // This client's wildcard matches the topic that stores the error.
+  const stored = await clients[3]?.http("GET /v1/records?topic=__proglog_consumers");
+  assert.equal(stored?.status, 403);
+});

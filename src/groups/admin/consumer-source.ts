@@ -21,6 +21,7 @@ import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 
+/** Has an entry for each lane whose record the client may read. */
 type LaneKeys = ReadonlyMap<GroupLane, string | undefined>;
 
 /**
@@ -304,6 +305,8 @@ function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBud
   const { paused, postponedLanes, waits } = group;
   const settled = budget.take(group.settled, () => []);
   const named = group.lanes.map((lane): GroupLane => {
+    // A handler's error can quote the record.
+    if (!keys.has(lane)) return { ...lane, error: "" };
     const key = keys.get(lane);
     return key === undefined ? lane : { ...lane, key };
   });

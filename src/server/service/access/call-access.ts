@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   assert,
+  CONSUMERS_TOPIC,
   DEFAULT_TOPIC,
   internalContentOf,
   isDerivedName,
@@ -460,7 +461,9 @@ export class CallAccess {
    */
   #rejectionOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;
-    if (this.#has(operators)) return undefined;
+    // The state of worker groups includes the errors of their handlers, which can quote the records of any topic.
+    const isForOperators = topic !== CONSUMERS_TOPIC;
+    if (isForOperators && this.#has(operators)) return undefined;
     // A wildcard can pass `isAllowedByName`, but only operators may see the quotas of other users.
     if (topic === QUOTAS_TOPIC) {
       return denied(
@@ -469,7 +472,7 @@ export class CallAccess {
     }
     if (this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
-      `${this.caller.subject} is not permitted to consume ${topic}, which stores all ${internalContentOf(topic).what}: this requires an ACL line that names this topic, or the additional "monitor" permission`,
+      `${this.caller.subject} is not permitted to consume ${topic}, which stores all ${internalContentOf(topic).what}: this requires an ACL line that names this topic${isForOperators ? ', or the additional "monitor" permission' : ""}`,
     );
   }
 
