@@ -60,11 +60,10 @@ x-environment: &environment
   AWS_REGION: ${AWS_REGION:-}
   AWS_ACCESS_KEY_ID: ${AWS_ACCESS_KEY_ID:-}
   AWS_SECRET_ACCESS_KEY: ${AWS_SECRET_ACCESS_KEY:-}
-  # Passwords of Kafka clients.
+  # Users and their passwords. Without deploy/compose-tls.yaml, they protect only the Kafka port.
   PROGLOG_KAFKA_USERS_FILE: ${PROGLOG_KAFKA_USERS_FILE:-}
   PROGLOG_INSECURE_PASSWORDS: ${PROGLOG_INSECURE_PASSWORDS:-}
-  # Passwords of the other clients, and an access list. They need deploy/compose-tls.yaml.
-  PROGLOG_BASIC_AUTH: ${PROGLOG_BASIC_AUTH:-}
+  # An ACL. It needs deploy/compose-tls.yaml.
   PROGLOG_ACL_POLICY_FILE: ${PROGLOG_ACL_POLICY_FILE:-}
   PROGLOG_ACL_MODEL_FILE: ${PROGLOG_ACL_MODEL_FILE:-}
   # All other settings.

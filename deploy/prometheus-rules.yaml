@@ -129,7 +129,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The consumer group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }} and is not catching up"
+          summary: "{{ with $labels.group }}The consumer group {{ . }}{{ else }}A consumer group{{ end }} is {{ $value }} records behind{{ with $labels.topic }} in {{ . }}{{ end }} and is not catching up"
       # With the default of ten attempts, a record that always fails is a dead letter before this.
       - alert: ProglogConsumerStuck
         expr: max by (job, group, topic) (proglog_consumer_group_oldest_age_seconds) > 900
@@ -137,21 +137,21 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The consumer group {{ $labels.group }} has been stuck on a record in {{ $labels.topic }} for {{ $value | humanizeDuration }}"
+          summary: "{{ with $labels.group }}The consumer group {{ . }}{{ else }}A consumer group{{ end }} has been stuck on a record{{ with $labels.topic }} in {{ . }}{{ end }} for {{ $value | humanizeDuration }}"
       - alert: ProglogConsumerDeadLetters
         expr: max by (job, group, topic) (proglog_consumer_group_dead_records) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The consumer group {{ $labels.group }} has {{ $value }} records in its dead-letter queue for {{ $labels.topic }}"
+          summary: "{{ with $labels.group }}The consumer group {{ . }}{{ else }}A consumer group{{ end }} has {{ $value }} records in its dead-letter queue{{ with $labels.topic }} for {{ . }}{{ end }}"
       - alert: ProglogRetentionHeld
         expr: max by (job, group, topic) (proglog_retention_held_seconds) > 3600
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.topic }} keeps records beyond its retention for {{ with $labels.group }}the consumer group {{ . }}{{ else }}its first consumer group{{ end }}; the oldest was appended {{ $value | humanizeDuration }} ago"
+          summary: "{{ or $labels.topic `A topic` }} keeps records beyond its retention for {{ with $labels.group }}the consumer group {{ . }}{{ else }}{{ if $labels.topic }}its first{{ else }}a{{ end }} consumer group{{ end }}; the oldest was appended {{ $value | humanizeDuration }} ago"
       - alert: ProglogConsumerStateDamaged
         expr: max by (job) (proglog_consumer_state_damaged) > 0
         for: 1m
@@ -349,7 +349,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} rejects the certificate of {{ $labels.server }}, so a restart can lock out a server"
+          summary: "{{ $labels.instance }} rejects the certificate of {{ or $labels.server `a server` }}, so a restart can lock out a server"
       - alert: ProglogAccessDenied
         expr: sum by (instance) (rate(proglog_access_denied_total[5m])) > 1
         for: 5m

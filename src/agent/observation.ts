@@ -1,7 +1,7 @@
 import { expectLimits, silentObserver, systemClock } from "#base";
 import type { CallObserver, Clock, Observer, Span } from "#base";
 import { startTelemetry } from "#server/telemetry";
-import type { LineSink, Telemetry, TelemetryOptions } from "#server/telemetry";
+import type { LineSink, RenderOptions, Telemetry, TelemetryOptions } from "#server/telemetry";
 import { LOOPBACK_INCOMPLETE } from "#cluster/transport";
 import type { AgentConfig } from "./config/settings.ts";
 import * as replicaLimits from "../cluster/replica/limits.ts";
@@ -34,7 +34,7 @@ const WITHOUT_LOGS: Observer = {
 export interface Observation extends Telemetry {
   readonly limitLog: LimitLog;
   /** Resolves with the content of `/metrics`; undefined without metrics. */
-  readonly metrics: (() => Promise<string>) | undefined;
+  readonly metrics: ((options?: RenderOptions) => Promise<string>) | undefined;
   /** Like `onCollect`, for gauges whose update takes several turns of the event loop. Only `metrics` waits for them. */
   onScrape(update: () => Promise<void>): void;
 }
@@ -69,9 +69,9 @@ export function startObservation(
   const updates: (() => Promise<void>)[] = [];
   const metrics =
     render &&
-    (async (): Promise<string> => {
+    (async (how?: RenderOptions): Promise<string> => {
       for (const update of updates) await update();
-      return render();
+      return render(how);
     });
   const onScrape = (update: () => Promise<void>): void => void updates.push(update);
   return { ...telemetry, observer: { ...all, log }, limitLog, metrics, onScrape };

@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { makeFolder } from "../../test/support/program.ts";
-import { createAuthority, issueCertificate } from "#server/auth";
+import { createAuthority, DEFAULT_MODEL, issueCertificate } from "#server/auth";
 import { silentObserver } from "#base";
 import { completeConfig } from "./config/config.ts";
 import { Security } from "./security.ts";
@@ -42,6 +42,26 @@ describe("certificates and an access list", async () => {
       assert.notEqual(security.tls, undefined);
     });
   }
+
+  test("a deny line that no request can match is an error, and another such line is not", async (t) => {
+    const folder = makeFolder(t);
+    const aclModelFile = join(folder, "model.conf");
+    const model = DEFAULT_MODEL.replace("p = sub, obj, act", "$&, eft").replace(
+      "e = some(where (p.eft == allow))",
+      "$& && !some(where (p.eft == deny))",
+    );
+    writeFileSync(aclModelFile, model);
+    const open = (effect: string): Promise<Security> => {
+      const policy = `p, ann, wages, consume, allow\np, ann, my wages, consume, ${effect}\n`;
+      const config = configIn(folder, () => Buffer.from(policy));
+      return Security.open({ ...config, aclModelFile }, OPTIONS);
+    };
+    (await open("allow")).close();
+    await assert.rejects(open("deny"), {
+      code: "CONFIGURATION",
+      message: /^--acl-policy-file .*: line 2 does not deny anything: "my wages" is not a valid/,
+    });
+  });
 
   test("in a wrong encoding are errors that name the setting and the file", async (t) => {
     const folder = makeFolder(t);

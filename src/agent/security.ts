@@ -15,10 +15,11 @@ import {
   parsePolicy,
   Passwords,
   Reloaded,
+  requiresLogin,
   Users,
 } from "#server/auth";
 import type { IdentityRules, Policy, StoredKeys, TlsMaterial, Tokens } from "#server/auth";
-import { decodeText, ProglogError, systemClock } from "#base";
+import { decodeText, misconfigured, ProglogError, systemClock } from "#base";
 import type { Observer } from "#base";
 import type { Authentication } from "#protocols/kafka";
 import { Gate } from "#server/service";
@@ -69,8 +70,8 @@ export class Security implements Disposable {
   /** `--server-tls-ca-file` and `--peer-tls-ca-file` are the same file. */
   readonly #hasOneCaFile: boolean;
   /**
-   * With an ACL but without TLS, other servers cannot be identified, and any of them could read all records. So this
-   * server neither opens nor accepts peer connections.
+   * Without TLS, other servers cannot be identified, and any of them could read all records. So a server that requires
+   * a login neither opens nor accepts peer connections.
    */
   readonly rejectsPeers: boolean;
   /** The rules that derive an identity from a certificate. They are rebuilt when certificates or CAs are reloaded. */
@@ -82,12 +83,12 @@ export class Security implements Disposable {
     this.#files = files;
     this.#clusterName = clusterName;
     this.#allowsSharedPeers = config.peerTlsShared;
-    this.rejectsPeers = files.policy !== undefined && files.server === undefined;
+    this.rejectsPeers = requiresLogin(config) && files.server === undefined;
     this.#hasOneCaFile = config.serverTlsCaFile === config.peerTlsCaFile;
     this.#rules = this.#readRules();
     this.#peerContext = this.#readPeerContext();
-    const users = config.basicAuth ? files.users : undefined;
-    // Like a password, a token is accepted in a header only over TLS.
+    // Passwords and tokens are accepted in a header only over TLS.
+    const users = files.server && files.users;
     const tokens = files.server && files.tokens;
     const authorizer = new Authorizer({
       rules: () => this.#rules,
@@ -114,7 +115,7 @@ export class Security implements Disposable {
         "anyone with the shared certificate's key can impersonate any server in the cluster";
       observer.log("warn", "peer.names-not-proved", { reason });
     }
-    if (files.policy === undefined && config.serverTlsCaFile === "" && !config.basicAuth) return;
+    if (!requiresLogin(config)) return;
     const auditAll = config.aclAudit === "all";
     this.#gateOptions = { authorizer, logins: this.logins, observer, auditAll };
   }
@@ -308,9 +309,10 @@ function openPolicy(config: AgentConfig, options: SecurityOptions): Promise<Relo
       const lines = decodeText(policy, files.policy, "CONFIGURATION");
       const modelText =
         model === undefined ? DEFAULT_MODEL : decodeText(model, files.model, "CONFIGURATION");
-      previous = await parsePolicy(modelText, lines, previous, files);
-      await warnOfUnmatched(previous, config, options);
-      return previous;
+      const parsed = await parsePolicy(modelText, lines, previous, files);
+      await checkUnmatched(parsed, config, options);
+      previous = parsed;
+      return parsed;
     },
   });
 }
@@ -347,16 +349,20 @@ function openIssuer(config: AgentConfig, options: SecurityOptions): Promise<Toke
 }
 
 /**
- * Logs a warning for each ACL line that cannot match any request. Such a line is not treated as an error, because the
- * resource name that it refers to may be valid in another proglog version.
+ * Checks the ACL lines that cannot match any request. A deny line is an error, because the client would keep the
+ * permission that the line should take away. Any other line grants nothing, and causes a warning.
  */
-async function warnOfUnmatched(
+async function checkUnmatched(
   policy: Policy,
   { aclPolicyFile: file, jwtIssuer, jwtPrincipalPrefix }: AgentConfig,
   { observer, logName }: SecurityOptions,
 ): Promise<void> {
   const tokenPrefix = jwtIssuer === "" ? undefined : jwtPrincipalPrefix;
   const unmatched = await policy.unmatchedLines(logName, tokenPrefix);
+  const denial = unmatched.find(({ denies }) => denies);
+  if (denial !== undefined) {
+    throw misconfigured(`${file}: line ${denial.line} does not deny anything: ${denial.reason}`);
+  }
   for (const { line, reason } of unmatched.slice(0, limits.policyWarningsMax)) {
     observer.log("warn", "policy.line-unmatched", { file, line, reason });
   }

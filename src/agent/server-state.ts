@@ -38,7 +38,8 @@ export class ServerState {
   }
 
   failed(error: ProglogError): void {
-    this.#become(error.message);
+    // `/readyz` shows the reason without a login, and the message could name a topic.
+    this.#become(`the server has failed with ${error.code}`);
     this.#onFailure?.(error);
   }
 

@@ -119,7 +119,7 @@ describe("agent", () => {
     const { stderr } = await run.ended;
     assert.match(
       stderr,
-      /defines the permissions of password-authenticated Kafka clients; without TLS/,
+      /Kafka clients authenticate with the password .*without TLS, gRPC and HTTP clients cannot log in/s,
     );
     assert.doesNotMatch(stderr, /all calls are denied|with a certificate/);
   });

@@ -1,6 +1,7 @@
 import { letHeapGrow, startAgent } from "#agent";
 import type { Agent, AgentConfig } from "#agent";
 import { ProglogError, untilAborted } from "#base";
+import { authenticatesClients, requiresLogin } from "#server/auth";
 import type { DevSecurity } from "./certificates/dev-security.ts";
 import type { Terminal } from "./output/terminal.ts";
 import type { Context } from "./run.ts";
@@ -104,7 +105,7 @@ export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string
 
 /**
  * Prints the console URL, and example commands that append and read a record. The commands are omitted if the server
- * uses TLS or an ACL and the caller has passed no `curlOptions`.
+ * uses TLS or requires a login, and the caller has passed no `curlOptions`.
  */
 export function suggest(
   terminal: Terminal,
@@ -114,7 +115,7 @@ export function suggest(
 ): void {
   if (consoleUrl !== undefined) terminal.say(`console: ${consoleUrl}`);
   const address = local(httpAddress ?? rpcAddress);
-  const isOpen = config.serverTlsCertFile === "" && config.aclPolicyFile === "";
+  const isOpen = config.serverTlsCertFile === "" && !requiresLogin(config);
   if (!isOpen && curlOptions === undefined) return;
   const target = curlOptions === undefined ? address : `${curlOptions} https://${address}`;
   terminal.say(`try: curl -X POST ${target}/v1/records -d '{"value":"hello"}'`);
@@ -126,45 +127,33 @@ export function suggest(
   terminal.say(`schema registry: http://${address}`);
 }
 
-/** Prints in one line which clients have which permissions. */
+/** Prints how clients authenticate, and which permissions they have. */
 function announceAccess(terminal: Terminal, config: AgentConfig): void {
-  const hasPolicy = config.aclPolicyFile !== "";
-  const hasUsers = config.kafkaUsersFile !== "";
+  const { aclPolicyFile, kafkaUsersFile, jwtIssuer } = config;
   const hasTls = config.serverTlsCertFile !== "";
-  const hasAuthority = config.serverTlsCaFile !== "";
-  const hasTokens = config.jwtIssuer !== "";
-  if (config.basicAuth || (hasTokens && hasTls)) {
-    terminal.say(
-      hasPolicy
-        ? `client permissions are defined in ${config.aclPolicyFile}`
-        : "no ACL: every authenticated client has all permissions",
-    );
-  } else if (hasPolicy && !hasAuthority) {
-    const needed = hasTls ? "--server-tls-ca-file" : "TLS";
-    terminal.warn(
-      hasUsers || hasTokens
-        ? `${config.aclPolicyFile} defines the permissions of ${hasTokens ? "" : "password-"}authenticated Kafka clients; without ${needed}, gRPC and HTTP clients cannot be identified and their calls are denied`
-        : `the ACL needs ${needed}: without it, clients cannot be identified and all calls are denied`,
-    );
-  } else if (!hasAuthority) {
-    const ports = hasUsers ? "the gRPC and HTTP ports" : "the ports";
-    const open = `every client that can reach ${ports} has all permissions`;
-    if (hasTls) terminal.warn(`no --server-tls-ca-file: ${open}`);
-    else terminal.say(`no ACL: ${open}`);
-  } else if (!hasPolicy) {
-    terminal.say("no ACL: every client with a certificate signed by the CA has all permissions");
-  } else {
-    terminal.say(`client permissions are defined in ${config.aclPolicyFile}`);
+  const ways = [
+    ...(config.serverTlsCaFile === "" ? [] : ["a certificate"]),
+    ...(kafkaUsersFile === "" ? [] : [`the password of a user in ${kafkaUsersFile}`]),
+    ...(jwtIssuer === "" ? [] : [`a token from ${jwtIssuer}`]),
+  ];
+  if (ways.length > 0) {
+    terminal.say(`${hasTls ? "clients" : "Kafka clients"} authenticate with ${ways.join(" or ")}`);
   }
-  if (hasTokens) {
-    const clients = hasTls ? "clients" : "Kafka clients";
-    terminal.say(`${clients} can authenticate with a token from ${config.jwtIssuer}`);
+  if (!requiresLogin(config)) {
+    const ports = ways.length > 0 ? "the gRPC and HTTP ports" : "the ports";
+    terminal.say(`no ACL: every client that can reach ${ports} has all permissions`);
+    return;
   }
-  if (!hasUsers) return;
-  const certificate = hasAuthority ? "with a certificate or " : "";
-  const clients = config.basicAuth ? "all clients" : "Kafka clients";
-  const verb = hasTokens ? "can also authenticate" : "authenticate";
-  terminal.say(`${clients} ${verb} ${certificate}as a user in ${config.kafkaUsersFile}`);
+  terminal.say(
+    aclPolicyFile === ""
+      ? "no ACL: every authenticated client has all permissions"
+      : `client permissions are defined in ${aclPolicyFile}`,
+  );
+  if (authenticatesClients(config)) return;
+  const needed = hasTls ? "--server-tls-ca-file or --kafka-users-file" : "TLS";
+  terminal.warn(
+    `without ${needed}, gRPC and HTTP clients cannot log in, and their calls are denied`,
+  );
 }
 
 function announceInJson({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {

@@ -39,6 +39,7 @@ type Need =
   | "administer"
   | "see groups"
   | "change groups"
+  | "login"
   | "nothing";
 
 /** The permission that each method and route needs. */
@@ -71,7 +72,8 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^(GET|HEAD) \/v1\/(groups(\/describe)?|topics\/readers)$/, "see groups"],
   [/^(GET|HEAD) \/(metrics|v1\/status|v1\/clients|v1\/transactions)$/, "monitor"],
   [/^POST \/v1\/(quotas|transactions\/abort|cluster\/finalize)$/, "administer"],
-  [/^(GET|HEAD) \/(healthz|readyz|v1\/permissions|v1\/quotas)$/, "nothing"],
+  [/^(GET|HEAD) \/v1\/(permissions|quotas)$/, "login"],
+  [/^(GET|HEAD) \/(healthz|readyz)$/, "nothing"],
 ];
 
 const POLICY = `${BOOK_POLICY}p, writer, *, produce
@@ -101,6 +103,7 @@ const MAY: Readonly<Record<string, readonly Need[]>> = {
 function expected(who: string, need: Need): Outcome {
   if (need === "nothing") return "allowed";
   if (who === "another cluster's peer") return "unauthenticated";
+  if (need === "login") return "allowed";
   return MAY[who]?.includes(need) === true ? "allowed" : "denied";
 }
 

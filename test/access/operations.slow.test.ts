@@ -154,6 +154,19 @@ const ROWS: Record<
     allowed: CLIENTS,
     attempts: [
       http("GET /healthz"),
+      http("GET /readyz"),
+      asking(kafka.API_VERSIONS, 0, {}),
+      asking(kafka.SASL_HANDSHAKE, 1, { mechanism: "PLAIN" }),
+      asking(kafka.SASL_AUTHENTICATE, 1, { authBytes: Buffer.alloc(0) }),
+      asking(kafka.ALTER_USER_SCRAM_CREDENTIALS, 0, {}),
+      asking(kafka.DESCRIBE_CLIENT_QUOTAS, 1, {}),
+      asking(kafka.CREATE_ACLS, 1, { creations: [] }),
+      asking(kafka.DELETE_ACLS, 1, { filters: [] }),
+    ],
+  },
+  describeSelf: {
+    allowed: CLIENTS,
+    attempts: [
       http("GET /v1/permissions"),
       {
         name: "GetPermissions",
@@ -162,16 +175,8 @@ const ROWS: Record<
           return CLIENTS.some((name) => text.includes(name));
         },
       },
-      http("GET /readyz"),
-      asking(kafka.API_VERSIONS, 0, {}),
-      asking(kafka.SASL_HANDSHAKE, 1, { mechanism: "PLAIN" }),
-      asking(kafka.SASL_AUTHENTICATE, 1, { authBytes: Buffer.alloc(0) }),
-      asking(kafka.ALTER_USER_SCRAM_CREDENTIALS, 0, {}),
-      asking(kafka.DESCRIBE_CLIENT_QUOTAS, 1, {}),
       control("ListQuotas"),
       http("GET /v1/quotas"),
-      asking(kafka.CREATE_ACLS, 1, { creations: [] }),
-      asking(kafka.DELETE_ACLS, 1, { filters: [] }),
     ],
   },
   list: {

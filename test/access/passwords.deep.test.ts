@@ -42,7 +42,7 @@ async function secured(t: TestContext, more: Partial<AgentConfig> = {}) {
   let logged = "";
   const log = (_level: string, event: string, fields?: Fields) =>
     void (logged += `${event} ${JSON.stringify(fields)}\n`);
-  const settings = { ...files, kafkaUsersFile, basicAuth: true, ...more };
+  const settings = { ...files, kafkaUsersFile, ...more };
   const { rpcAddress } = await startServer(t, settings, { observer: { ...silentObserver, log } });
   const agent = new HttpsAgent({ ca, keepAlive: true, maxSockets: 1 });
   t.after(() => agent.destroy());
@@ -92,11 +92,6 @@ test("passwords beside certificates and an access list", async (t) => {
       assert.equal((await server.open("/healthz", wrong)).resume().statusCode, 200);
     },
   );
-
-  await t.test("a request without credentials can list its own quotas", async () => {
-    assert.equal((await server.open("/v1/quotas", {})).resume().statusCode, 200);
-    assert.equal((await server.open("/v1/topics", {})).resume().statusCode, 401);
-  });
 
   await t.test("the Node client and the command line", async () => {
     await using root = server.client(ROOT);
@@ -206,9 +201,10 @@ for (const [name, more] of Object.entries({
   });
 }
 
-test("passwords need the setting, and TLS", async (t) => {
-  const server = await secured(t, { basicAuth: false, kafkaPort: "auto", serverTlsCaFile: "" });
-  assert.equal(await server.status(as(ROOT)), 401);
+test("passwords need TLS, but no other setting", async (t) => {
+  const server = await secured(t, { ...NO_POLICY, basicAuth: false, serverTlsCaFile: "" });
+  assert.equal(await server.status(as(ROOT)), 200);
+  assert.equal(await server.status(), 401);
   const { kafkaUsersFile } = server.settings;
   await assert.rejects(
     startServer(t, { basicAuth: true, kafkaUsersFile }),
@@ -223,7 +219,7 @@ test("a follower passes on the calls of a user with that user's permissions", as
   const secure = await clusterCredentials(2);
   const kafkaUsersFile = join(makeFolder(t), "users");
   writeFileSync(kafkaUsersFile, LINES.join("\n"));
-  const settings = { kafkaUsersFile, basicAuth: true, fsync: "relaxed" } as const;
+  const settings = { kafkaUsersFile, fsync: "relaxed" } as const;
   const cluster = await startCluster(t, 2, { settings, settingsFor: secure.settingsFor });
   t.after(secure.remove);
   const leader = await cluster.untilLed();

@@ -1,7 +1,11 @@
 /** The principals of tokens are longer than those of certificates, and have more kinds of characters. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
+import { get } from "node:https";
 import { join } from "node:path";
+import { text as textOf } from "node:stream/consumers";
 import { test } from "node:test";
 import { DESCRIBE_ACLS } from "../../src/protocols/kafka/messages/index.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
@@ -26,7 +30,6 @@ test("the principals of tokens stay intact", async (t) => {
     settings: {
       ...issuer.settings,
       kafkaPort: "auto",
-      healthPort: "auto",
       fsync: "relaxed",
       telemetry: true,
     },
@@ -82,7 +85,9 @@ test("the principals of tokens stay intact", async (t) => {
     await using root = uses.root(follower);
     const { clients } = await root.clients();
     const table = await run("clients", ...asRoot);
-    const metrics = await (await fetch(`http://${follower.healthAddress}/metrics`)).text();
+    const scrape = get(`https://${follower.rpcAddress}/metrics`, { ...tls, agent: false });
+    const [response] = (await once(scrape, "response")) as [IncomingMessage];
+    const metrics = await textOf(response);
     for (const [at, principal] of PRINCIPALS.entries()) {
       await using client = uses.client(follower, SUBJECTS[at] ?? assert.fail());
       assert.equal((await client.permissions()).subject, principal);

@@ -393,6 +393,33 @@ describe("for all values", needsHelm, () => {
     assert.deepEqual(jobs, [jobOf("orders-proglog"), jobOf("bills-proglog")]);
   });
 
+  test("Prometheus scrapes the health port, or with a certificate a name that the servers' certificates have", async () => {
+    const endpointOf = async (set: readonly string[]) => {
+      const objects = await render({ values: "certificates", set });
+      const { podMetricsEndpoints } = only(objects, "PodMonitor").spec as {
+        readonly podMetricsEndpoints: readonly {
+          readonly port: string;
+          readonly scheme?: string;
+          readonly tlsConfig?: { readonly serverName: string };
+        }[];
+      };
+      return { objects, ...(podMetricsEndpoints[0] ?? assert.fail()) };
+    };
+    const enabled = "monitoring.podMonitor.enabled=true";
+    const plain = await endpointOf([enabled]);
+    assert.deepEqual([plain.port, plain.scheme], ["health", undefined]);
+    const secure = await endpointOf([enabled, "monitoring.podMonitor.existingSecret=prometheus"]);
+    assert.deepEqual([secure.port, secure.scheme], ["rpc", "https"]);
+    const namesOf = ({ spec }: { readonly spec?: unknown }) =>
+      (spec as { dnsNames: string[] }).dnsNames;
+    assert.deepEqual(
+      all(secure.objects, "Certificate").map((each) =>
+        namesOf(each).includes(secure.tlsConfig?.serverName ?? ""),
+      ),
+      [true, true, true],
+    );
+  });
+
   test("no object contains a secret, and image tags are fixed", async () => {
     for (const { objects, set } of await cases()) {
       assert.deepEqual(all(objects, "Secret"), []);

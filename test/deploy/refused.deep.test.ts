@@ -56,7 +56,12 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ["single", "archive.localBytes=20GiB", /localBytes: 20GiB is not less than .* 10Gi, .*: set it/],
   ["single", "archive.localBytes=10240 MiB", /localBytes: 10240 MiB is not less than/],
   ["single", "persistence.size=5.3G", /localBytes: 5GiB is not less than persistence\.size 5\.3G/],
-  ["default", "kafka.existingSecret=x", /no port for Kafka clients: set ports\.kafka=9092/],
+  [
+    "nodeport",
+    "kafka.existingSecret=x,ports.kafka=0,ports.kafkaExternal=0",
+    /no port for Kafka clients, .*: set ports\.kafka=9092/,
+  ],
+  ["nodeport", "monitoring.podMonitor.existingSecret=x", /tls\.mode is disabled: remove it/],
   ["default", "config.basic-auth=true", /there are no users: set kafka\.existingSecret/],
   ["nodeport", "config.basic-auth=true,kafka.existingSecret=x", /plaintext: use another tls\.mode/],
   ["default", "config.jwt-audience=a", /jwt-audience has no effect without config\.jwt-issuer/],

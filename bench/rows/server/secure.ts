@@ -171,7 +171,6 @@ async function writeLogins(
 ): Promise<{ token: string; settings: Partial<AgentConfig> }> {
   const { privateKey, publicKey } = await generateKeyPair("RS256");
   const settings = {
-    basicAuth: true,
     kafkaUsersFile: join(folder, "users"),
     jwtIssuer: "https://issuer.example",
     jwtAudience: "proglog",

@@ -47,8 +47,6 @@ config:
   # retention-total-bytes: 7GiB
   # Serves the console on the RPC port, under /console.
   # console: true
-  # Accepts the users of kafka.existingSecret on HTTP and gRPC too, and in the console.
-  # basic-auth: true
   # Accepts tokens from an OIDC provider or of service accounts, and needs an ACL: docs/security.md#tokens.
   # jwt-issuer: https://kubernetes.default.svc.cluster.local
   # jwt-audience: proglog
@@ -100,7 +98,7 @@ acl:
   model: ""
 
 kafka:
-  # A Secret with the passwords of Kafka clients. Without it, they need a certificate, unless tls.mode is disabled.
+  # A Secret with users and their passwords, for all ports. If tls.mode is disabled, it protects only the Kafka port.
   #   proglog kafka-user reports >> kafka-users; kubectl create secret generic proglog-kafka --from-file=kafka-users
   existingSecret: ""
   secretKey: kafka-users
@@ -222,12 +220,17 @@ externalAccess:
 # Restricts ingress only. If another policy restricts egress, it must allow the archive's store.
 networkPolicy:
   enabled: false
-  # Clients that may reach the RPC, HTTP and Kafka ports, as NetworkPolicyPeers. Empty: all.
+  # Clients that may reach the RPC, HTTP and Kafka ports, as NetworkPolicyPeers. Empty: all. Include Prometheus if
+  # monitoring.podMonitor.existingSecret is set.
   clients: []
 
 monitoring:
   podMonitor:
     enabled: false
+    # A Secret with a client certificate (tls.crt, tls.key, ca.crt), whose name needs the ACL action monitor. Prometheus
+    # then scrapes the RPC port. Without it, it scrapes the health port, which hides the names of topics, groups and
+    # clients unless tls.mode is disabled.
+    existingSecret: ""
     interval: 15s
     labels: {}
   # The alerts of deploy/prometheus-rules.yaml, as a PrometheusRule.

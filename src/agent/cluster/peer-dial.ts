@@ -12,9 +12,9 @@ export type PeerSecurity = Pick<
   "context" | "dialContext" | "peerOf" | "rejectsPeers" | "remedyFor"
 >;
 
-/** The reason why all peers are rejected if an ACL is configured without TLS. */
+/** The reason why all peers are rejected if a login is required without TLS. */
 export const PEERS_REJECTED =
-  "an ACL is configured without TLS, so other servers cannot be authenticated";
+  "an ACL or a users file is configured without TLS, so other servers cannot be authenticated";
 
 /** Opens connections to other servers. With TLS, the peer's certificate must contain the peer's name. */
 export function peerDial(security: PeerSecurity): PeerDial {

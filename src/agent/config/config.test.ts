@@ -300,7 +300,7 @@ test("--bootstrap-expect needs --start-join-addrs and excludes --bootstrap", asy
   await loadWithFile("c.yaml", 'bootstrap-expect: ""\nacl-model-file: ""\n');
 });
 
-test("without TLS, an address beyond loopback needs --insecure", async () => {
+test("without authentication, an address beyond loopback needs --insecure", async () => {
   assert.match(await refusal(loadConfig({ flags: { bindAddr: "0.0.0.0:8401" } })), /--insecure/);
   await refusal(loadConfig({ flags: { bindAddr: "127.0.0.1.example.org:8401" } }));
   const config = await loadConfig({ flags: { bindAddr: "0.0.0.0:8401", insecure: true } });
@@ -310,7 +310,7 @@ test("without TLS, an address beyond loopback needs --insecure", async () => {
   }
 });
 
-test("an incomplete set of TLS or access list files is an error; a complete one allows any address", async () => {
+test("an incomplete set of TLS or access list files is an error", async () => {
   const server = { serverTlsCertFile: "c.pem", serverTlsKeyFile: "k.pem" };
   const peer = { peerTlsCertFile: "c.pem", peerTlsKeyFile: "k.pem" };
   const halves: readonly [Record<string, string>, RegExp][] = [
@@ -324,7 +324,6 @@ test("an incomplete set of TLS or access list files is an error; a complete one 
     [{ aclAudit: "some" }, /must be one of denied, all/],
   ];
   for (const [flags, says] of halves) assert.match(await refusal(loadConfig({ flags })), says);
-  await loadConfig({ flags: { ...server, bindAddr: "0.0.0.0:8401" } });
   await loadConfig({ flags: { ...server, ...peer, serverTlsCaFile: "ca.pem" } });
 });
 
@@ -333,6 +332,12 @@ describe("certificates, an access list and --insecure together", () => {
   const withClients = { ...certificate, serverTlsCaFile: "ca.pem" };
   const peer = { peerTlsCertFile: "c.pem", peerTlsKeyFile: "k.pem" };
   const list = { aclPolicyFile: "policy.csv" };
+  const users = { kafkaUsersFile: "users", kafkaPort: 9092 };
+  const tokens = { jwtIssuer: "https://id.example", jwtAudience: "proglog" };
+  const serf = { serfRpcAddr: "127.0.0.1:7373" };
+  const everywhere = { bindAddr: "0.0.0.0:8401" };
+  const exposed =
+    /clients must authenticate over TLS: set one of --server-tls-ca-file.* --insecure/;
   const listWithoutTls =
     /--acl-policy-file policy\.csv was specified without --server-tls-cert-file: .* or remove --acl-policy-file/;
   const combinations: readonly (readonly [Partial<AgentConfig>, RegExp | "starts"])[] = [
@@ -340,6 +345,20 @@ describe("certificates, an access list and --insecure together", () => {
     [{ insecure: true }, "starts"],
     [certificate, "starts"],
     [withClients, "starts"],
+    [{ ...certificate, ...everywhere }, exposed],
+    [{ ...certificate, ...list, ...everywhere }, exposed],
+    [{ ...certificate, ...everywhere, insecure: true }, "starts"],
+    [{ ...withClients, ...everywhere }, "starts"],
+    [{ ...certificate, kafkaUsersFile: "users", ...everywhere }, "starts"],
+    [{ ...certificate, ...list, ...tokens, ...everywhere }, "starts"],
+    [users, "starts"],
+    [{ kafkaUsersFile: "users" }, /requires either --kafka-port or --server-tls-cert-file/],
+    [{ ...users, ...everywhere }, /set --server-tls-cert-file and one of/],
+    [{ ...users, startJoinAddrs: ["127.0.0.1:8411"] }, /certificates to authenticate each other/],
+    [{ ...users, startJoinAddrs: ["127.0.0.1:8411"], insecure: true }, "starts"],
+    [serf, "starts"],
+    [{ ...withClients, ...serf }, /--serf-rpc-addr has no token/],
+    [{ ...withClients, ...serf, serfRpcAuth: "token" }, "starts"],
     // Clients without a certificate are rejected, and other servers too.
     [{ ...certificate, ...list }, "starts"],
     [{ ...withClients, ...list }, "starts"],
@@ -610,13 +629,12 @@ describe("numbers that could delete data by surprise", () => {
     }
   });
 
-  test("the interval of compaction warns of such a number, and a name with a unit does not", async () => {
-    const flags = { compactionInterval: "30", retentionMs: "30", retentionBytes: "30" };
-    const { config, warnings } = await warned(flags);
-    assert.equal(config.compactionInterval, 30);
-    assert.deepEqual(warnings, [
+  test("the interval of compaction needs a unit too, and a name with a unit does not", async () => {
+    assert.equal(
+      await refusal(loadConfig({ flags: { compactionInterval: "30" } })),
       "--compaction-interval: 30 has no unit, so it means milliseconds: specify 30s for seconds, or 30ms",
-    ]);
+    );
+    assert.deepEqual((await warned({ retentionMs: "30", retentionBytes: "30" })).warnings, []);
     assert.deepEqual((await warned({ compactionInterval: "30ms" })).warnings, []);
   });
 
@@ -703,6 +721,7 @@ describe("an invisible character", () => {
       [{ flags: { segmentBytes: "64\u00a0MiB" } }, /bytes: the value contains a no-break space/],
       [{ env: { PROGLOG_RPC_PORT: "8400\u200b" } }, /PORT: the value contains a zero-width space/],
       [{ env: { "PROGLOG_RACK\u200e": "a" } }, /name contains an invisible character \(U\+200E\)/],
+      [{ env: { "\u200bPROGLOG_ACL_POLICY_FILE": "a" } }, /name contains a zero-width space/],
       [{ configFile: "missing\u00ad.yaml" }, /the path contains a soft hyphen/],
     ] as const;
     for (const [sources, expected] of errors) {
@@ -714,14 +733,12 @@ describe("an invisible character", () => {
     const warnings: string[] = [];
     const content = "data-dir: /data\u00a0# old\nrpc-port: 1\u00a0\nrack: a # b\u00a0c\n";
     const config = await loadWithFile("a.yaml", content, {
-      env: { "\u200bPROGLOG_HTTP_PORT": "2" },
       onWarning: (text) => warnings.push(text.replace(/^.*a\.yaml: |\):.*/g, "")),
     });
     assert.deepEqual([config.dataDir, config.rpcPort], ["/data\u00a0# old", 1]);
     assert.deepEqual(warnings, [
       "data-dir: the value is used as it is, although it contains a no-break space (U+00A0). " +
         "If you correct the path, also rename any file or directory that has the old name",
-      "PROGLOG_HTTP_PORT is ignored, because its name contains a zero-width space (U+200B",
     ]);
   });
 });

@@ -110,7 +110,7 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   checkRackFlag(gathered);
   const warnings = [...checkAmbiguous(gathered), ...ignoredKafkaVariables(env, gathered)];
   const invisible = invisibleValues(gathered);
-  warnings.push(...invisible, ...invisibleVariables(env));
+  warnings.push(...invisible);
   const config = finish(gathered, sources.defaults, invisible);
   const { onWarning = (text: string) => process.emitWarning(text, "ProglogWarning") } = sources;
   for (const text of warnings) onWarning(text);
@@ -127,17 +127,17 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
 function checkAmbiguous({ given, problems }: Gathered): string[] {
   const warnings: string[] = [];
   for (const [name, { value, source }] of given) {
-    const { schema, isRetention, withoutUnit } = SETTINGS[name];
+    const { schema, isRetention, needsUnit = false } = SETTINGS[name];
     const result = schema.safeParse(value);
     if (!result.success || typeof result.data !== "number" || isUnlimited(value)) continue;
     const ms = result.data;
     if (ms === 0 && isRetention === true) warnings.push(zeroKeepsAll(source));
-    if (withoutUnit === undefined || ms === 0 || ms >= 1_000) continue;
+    if (!needsUnit || ms === 0 || ms >= 1_000) continue;
     const number = String(value);
     if (/[a-z]/.test(number)) continue;
     const example = isRetention === true ? `${number}d for days` : `${number}s for seconds`;
     const text = `${source}: ${number} has no unit, so it means milliseconds: specify ${example}, or ${number}ms`;
-    (withoutUnit === "refuse" ? problems : warnings).push(text);
+    problems.push(text);
   }
   return warnings;
 }
@@ -158,15 +158,6 @@ function invisibleValues({ given }: Gathered): string[] {
         : "";
     return [`${source}: the value is used as it is, although it contains ${character}${advice}`];
   });
-}
-
-/** Warns of variables that only seem to begin with `PROGLOG_`. */
-function invisibleVariables(env: NodeJS.ProcessEnv): string[] {
-  return Object.keys(env)
-    .filter((name) => !name.startsWith("PROGLOG_") && withoutInvisible(name).startsWith("PROGLOG_"))
-    .map(
-      (name) => `${withoutInvisible(name)} is ignored, because its name ${invisibleProblem(name)}`,
-    );
 }
 
 /** Rejects an empty `--rack`. It means that a lookup of the zone has failed, which would otherwise go unnoticed. */
@@ -340,7 +331,9 @@ function takeVariables(env: NodeJS.ProcessEnv, { given, problems }: Gathered): v
   for (const [variable, value] of Object.entries(env)) {
     // Treat an empty variable as unset, because Docker Compose files and Helm charts pass unset values as empty
     // strings.
-    if (!variable.startsWith("PROGLOG_") || asMeant(value ?? "") === "") continue;
+    if (asMeant(value ?? "") === "") continue;
+    // A name that only seems to begin with the prefix is an error too, because ignoring it could switch off an ACL.
+    if (!withoutInvisible(variable).startsWith("PROGLOG_")) continue;
     if (OTHER_VARIABLES.has(variable) || isServiceLink(variable, value ?? "")) continue;
     const name = names.get(variable);
     if (name !== undefined) given.set(name, { value, source: variable });

@@ -84,12 +84,12 @@ describe(
       assert.deepEqual(choose(), { chosen: durable, events: [] }, "an empty directory is no data");
     });
 
-    test("is the former one, with a warning, if only that has data", (t) => {
+    test("does not exist while only the former one has data", (t) => {
       const { durable, former, choose } = directoriesFor(t);
       makeData(former);
-      const temporary = { chosen: former, events: ["data.temporary"] };
-      assert.deepEqual(choose(), temporary);
-      assert.deepEqual(choose("/nonexistent/home"), temporary);
+      const refused = { code: "CONFIGURATION", message: /a reboot may empty .* --data-dir/ };
+      assert.throws(() => choose(), refused);
+      assert.throws(() => choose("/nonexistent/home"), refused);
       mkdirSync(path.dirname(durable));
       renameSync(former, durable);
       assert.deepEqual(choose(), { chosen: durable, events: [] });
@@ -113,7 +113,7 @@ describe(
       });
     }
 
-    test("is the former one if access is denied to the whole home directory, but not just to the data", (t) => {
+    test("names the former one if access is denied to the whole home directory, but not just to the data", (t) => {
       const { durable, former, choose } = directoriesFor(t);
       makeData(former);
       makeData(durable);
@@ -122,7 +122,7 @@ describe(
         assert.throws(() => choose(), { code: "CONFIGURATION", message: /cannot write to/ });
       }
       using _failing = makeUnreadable(path.join(durable, "..", ".."), "EACCES");
-      assert.equal(choose().chosen, former);
+      assert.throws(() => choose(), { code: "CONFIGURATION", message: /a reboot may empty/ });
     });
 
     const others: readonly (readonly [string, (former: string) => void])[] = [

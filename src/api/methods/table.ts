@@ -46,7 +46,7 @@ export interface Method<Name extends ControlMethodName> {
     : "cluster" | "groups" | "topic" | "records";
   /** The required permission, as defined in `service/access/permissions.ts`. */
   readonly permission:
-    | "connect"
+    | "describeSelf"
     | "list"
     | "produce"
     | "consume"
@@ -146,7 +146,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   GetServerStatus: { ...SERVER_METHOD, permission: "monitor", http: "GET /v1/status" },
   GetPermissions: {
     ...SERVER_METHOD,
-    permission: "connect",
+    permission: "describeSelf",
     checked: withTopicNames,
     http: "GET /v1/permissions",
   },
@@ -313,7 +313,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
 
   ListClients: { ...LOCAL_METHOD, permission: "monitor", http: "GET /v1/clients" },
   // The handler leaves out the quotas that the caller may not see.
-  ListQuotas: { ...LOCAL_METHOD, permission: "connect", http: "GET /v1/quotas" },
+  ListQuotas: { ...LOCAL_METHOD, permission: "describeSelf", http: "GET /v1/quotas" },
   SetQuotas: {
     ...CLUSTER_METHOD,
     checked: withValidQuotas,

@@ -1,9 +1,9 @@
 /** The header `Authorization` with the scheme Basic (RFC 7617). */
 import { misconfigured } from "../errors.ts";
 
-/** The credentials for a server that runs with `--basic-auth`. The password is sent only over TLS. */
+/** The credentials for a server with a users file. The password is sent only over TLS. */
 export interface PasswordOptions {
-  /** A user from `--kafka-users-file`, for servers with `--basic-auth`. */
+  /** A user from the server's `--kafka-users-file`. */
   readonly username?: string | undefined;
   /**
    * The user's password, which is sent only over TLS. Setting it turns on TLS in the Node client. The browser client

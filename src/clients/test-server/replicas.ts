@@ -202,7 +202,14 @@ export class Replicas {
   #configOf(replica: Replica): Partial<AgentConfig> {
     const { count, config } = this.#options;
     const healthPort = parseAddress(replica.running?.agent.healthAddress ?? "")?.port;
-    const own = { ...config, dataDir: this.#directory, ...(healthPort && { healthPort }) };
+    // The test's own client has no credentials, and the option `host` asks for a Kafka port beyond loopback.
+    const insecure = parseAddress(config.bindAddr ?? "")?.host === "127.0.0.1";
+    const own = {
+      insecure,
+      ...config,
+      dataDir: this.#directory,
+      ...(healthPort && { healthPort }),
+    };
     if (count === 1) return own;
     const number = this.#replicas.indexOf(replica) + 1;
     const bindAddr = (config.bindAddr ?? "").replace(/\d+$/, "0");

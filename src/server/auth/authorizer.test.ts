@@ -217,8 +217,8 @@ describe("authorizer", () => {
     const refusal = caller.rejection(PRODUCE, "default");
     assert.equal(refusal?.code, "UNAUTHENTICATED");
     assert.equal(refusal.message, "no transport security being used");
-    const open = new Authorizer({ rules });
-    assert.equal(open.callerOf(socket).rejection(PRODUCE, "default"), undefined);
+    const withoutPolicy = new Authorizer({ rules }).callerOf(socket);
+    assert.equal(withoutPolicy.rejection(PRODUCE, "default")?.code, "UNAUTHENTICATED");
   });
 });
 

@@ -18,7 +18,7 @@ export interface AuthorizerOptions {
    * Returns the current rules for identifying certificates. It is called per connection, because CAs can be reloaded.
    */
   readonly rules: () => IdentityRules;
-  /** If absent, every client may do everything. */
+  /** If absent, every authenticated client may do everything. */
   readonly policy?: Current<Policy> | undefined;
   /**
    * Set if all ports accept passwords. TLS then admits clients without a certificate, but they have no permissions
@@ -72,12 +72,13 @@ export class AuthorizedCaller {
   }
 
   /**
-   * Returns undefined if the caller may perform at least one of `actions` on the topic `log`, or if `actions` is empty.
-   * Otherwise returns the error. Decisions are cached by array identity, so `actions` must not be modified.
+   * Returns undefined if the caller may perform at least one of `actions` on the topic `log`, and otherwise the
+   * error. An empty list requires only authentication. Decisions are cached by array identity, so `actions` must not be
+   * modified.
    */
   rejection(actions: readonly Action[], log: string): ProglogError | undefined {
     const loginError = this.#loginRejection?.();
-    if (loginError !== undefined && actions.length > 0) return loginError;
+    if (loginError !== undefined) return loginError;
     const version = this.#policy?.version ?? 0;
     if (version !== this.#version) {
       this.#version = version;
@@ -89,7 +90,7 @@ export class AuthorizedCaller {
       this.#decisions.set(actions, known);
     }
     if (known.has(log)) return known.get(log);
-    const rejection = actions.length === 0 ? undefined : this.#decide(actions, log);
+    const rejection = this.#decide(actions, log);
     known.set(log, rejection);
     return rejection;
   }
@@ -139,13 +140,15 @@ export class AuthorizedCaller {
 
   #decide(actions: readonly Action[], log: string): ProglogError | undefined {
     const { identity } = this;
-    if (identity.kind === "unidentified") return accessError("UNAUTHENTICATED", identity.reason);
+    if (identity.kind === "unidentified" || identity.kind === "anonymous") {
+      return accessError("UNAUTHENTICATED", identity.reason);
+    }
+    if (actions.length === 0) return undefined;
     if (identity.kind === "peer") {
       const sentence = `${identity.subject} is a server in the cluster, not a client`;
       return accessError("PERMISSION_DENIED", sentence);
     }
     if (this.#policy === undefined) return undefined;
-    if (identity.kind === "anonymous") return accessError("UNAUTHENTICATED", identity.reason);
     const { subject } = identity;
     const decision = this.#ask(actions, (policy, _, action) =>
       isAllowed(policy, subject, log, action),

@@ -39,6 +39,7 @@ export { DEFAULT_MODEL } from "./policy/default-model.ts";
 export { parsePolicy, type Policy } from "./policy/policy.ts";
 export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
+export { authenticatesClients, requiresLogin } from "./login-rules.ts";
 export { allowsRole, isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
 export { openTokens } from "./tokens/open.ts";
 export { StoredKeys } from "./tokens/stored-keys.ts";

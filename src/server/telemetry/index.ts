@@ -26,4 +26,9 @@
 export { DEFINITIONS } from "./catalogue.ts";
 export type { LineSink } from "./line-writer.ts";
 export type { Series } from "./registry.ts";
-export { startTelemetry, type Telemetry, type TelemetryOptions } from "./telemetry.ts";
+export {
+  type RenderOptions,
+  startTelemetry,
+  type Telemetry,
+  type TelemetryOptions,
+} from "./telemetry.ts";

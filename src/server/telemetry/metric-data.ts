@@ -6,7 +6,7 @@ import type * as Prometheus from "@opentelemetry/exporter-prometheus";
 import type * as Sdk from "@opentelemetry/sdk-metrics";
 import type { DataPoint, Histogram, MetricData, ResourceMetrics } from "@opentelemetry/sdk-metrics";
 import type { Resource } from "@opentelemetry/resources";
-import type { Metric, Registry, Series } from "./registry.ts";
+import type { Metric, Series } from "./registry.ts";
 
 // The SDK and the exporter are loaded when the metrics are first read.
 const require = createRequire(import.meta.url);
@@ -15,17 +15,17 @@ const require = createRequire(import.meta.url);
 const SCOPE = { name: "proglog" };
 
 /**
- * Converts the registry to OpenTelemetry's metric data, with totals since the start. Any
+ * Converts collected metrics to OpenTelemetry's metric data, with totals since the start. Any
  * OpenTelemetry exporter can use it.
  */
 export function resourceMetrics(
-  registry: Registry,
+  collected: readonly Metric[],
   resource: Resource,
   startTime: HrTime,
 ): ResourceMetrics {
   const times = { startTime, endTime: hrTime() };
   const sdk = require("@opentelemetry/sdk-metrics") as typeof Sdk;
-  const metrics = registry.collect().map((metric) => metricData(sdk, metric, times));
+  const metrics = collected.map((metric) => metricData(sdk, metric, times));
   return { resource, scopeMetrics: [{ scope: SCOPE, metrics }] };
 }
 

@@ -7,7 +7,7 @@ import { prometheusText, resourceMetrics } from "./metric-data.ts";
 import { Registry } from "./registry.ts";
 
 function textOf(registry: Registry): string {
-  return prometheusText(resourceMetrics(registry, emptyResource(), hrTime()));
+  return prometheusText(resourceMetrics(registry.collect(), emptyResource(), hrTime()));
 }
 
 describe("metrics", () => {

@@ -15,6 +15,7 @@ import { OtlpExporter } from "./otlp-exporter.ts";
 import { ProcessMetrics } from "./process-metrics.ts";
 import { Registry } from "./registry.ts";
 import { Tracing } from "./tracing.ts";
+import { withoutNames } from "./without-names.ts";
 
 export interface TelemetryOptions {
   /** The destination of log lines. Default: no logs. */
@@ -41,6 +42,11 @@ export interface TelemetryOptions {
   readonly env?: Readonly<Record<string, string | undefined>> | undefined;
 }
 
+export interface RenderOptions {
+  /** Leaves out the names of topics, groups, clients and servers. */
+  readonly hidesNames?: boolean | undefined;
+}
+
 /** The telemetry of one server. */
 export interface Telemetry {
   /** The observer to which all server components report their events, metrics and calls. */
@@ -48,7 +54,7 @@ export interface Telemetry {
   /** Whether metrics, traces or the access log are enabled. If not, calls need not be reported to `observer`. */
   readonly observesCalls: boolean;
   /** Returns the content of `/metrics`; undefined without metrics. */
-  readonly render: (() => string) | undefined;
+  readonly render: ((options?: RenderOptions) => string) | undefined;
   /**
    * Returns the series of one metric, even if metrics are not exported. It does not run the `onCollect` callbacks, so
    * the gauges that they set may be stale.
@@ -94,7 +100,10 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
 function startExport(options: TelemetryOptions, registry: Registry, log: Observer["log"]) {
   const resource = resourceOf(options);
   const startTime = hrTime();
-  const render = (): string => prometheusText(resourceMetrics(registry, resource, startTime));
+  const render = ({ hidesNames = false }: RenderOptions = {}): string => {
+    const metrics = hidesNames ? withoutNames(registry.collect()) : registry.collect();
+    return prometheusText(resourceMetrics(metrics, resource, startTime));
+  };
   const processMetrics = new ProcessMetrics(registry, options.build);
   const files =
     options.debugDirectory === "" ? undefined : new DebugFiles(options.debugDirectory, render, log);

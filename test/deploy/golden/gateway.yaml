@@ -203,8 +203,22 @@ spec:
       app.kubernetes.io/instance: proglog
       app.kubernetes.io/component: server
   podMetricsEndpoints:
-    - port: health
-      path: /metrics
+    - path: /metrics
+      port: rpc
+      scheme: https
+      tlsConfig:
+        serverName: proglog.logs.svc
+        ca:
+          secret:
+            name: proglog-prometheus
+            key: ca.crt
+        cert:
+          secret:
+            name: proglog-prometheus
+            key: tls.crt
+        keySecret:
+          name: proglog-prometheus
+          key: tls.key
       interval: 15s
       relabelings:
         - targetLabel: job

@@ -15,7 +15,7 @@ export function signInTests(): void {
     const kafkaUsersFile = join(folder, "users");
     writeFileSync(kafkaUsersFile, await userLine("root", "sécret"));
     const files = { ...writeServerFiles(folder, await credentials()), kafkaUsersFile };
-    const agent = await startServer(t, { ...files, basicAuth: true, console: true, httpPort: 0 });
+    const agent = await startServer(t, { ...files, console: true, httpPort: 0 });
     await agent.replica.changeTopic({ kind: "create", name: "news", settings: {} });
     await using visitor = await visit(`${agent.consoleUrl}topics`, {
       ...CLIPBOARD,

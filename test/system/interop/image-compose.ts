@@ -109,7 +109,6 @@ export async function secureAsAnotherUser(t: TestContext, containers: Containers
     SERVER_FILES: "./secrets",
     SERVER_USER: "1234:1234",
     PROGLOG_KAFKA_USERS_FILE: "/etc/proglog/users",
-    PROGLOG_BASIC_AUTH: "true",
     PROGLOG_ACL_POLICY_FILE: "/etc/proglog/policy.csv",
     PROGLOG_ACL_MODEL_FILE: "/etc/proglog/model.conf",
   });

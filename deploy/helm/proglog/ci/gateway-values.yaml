@@ -42,6 +42,6 @@ networkPolicy:
   enabled: true
   clients: [{ namespaceSelector: { matchLabels: { team: log } } }]
 monitoring:
-  podMonitor: { enabled: true, labels: { release: prometheus } }
+  podMonitor: { enabled: true, existingSecret: proglog-prometheus, labels: { release: prometheus } }
   rules: { enabled: true }
   dashboard: { enabled: true }

@@ -108,8 +108,11 @@ solution.
 {{- if and $basicAuth (eq .Values.tls.mode "disabled") -}}
 {{- fail "config.basic-auth: without TLS, passwords would be sent in plaintext: use another tls.mode" -}}
 {{- end -}}
-{{- if and (include "proglog.kafkaUsers" .) (eq 0 (int .Values.ports.kafka)) (not $basicAuth) -}}
-{{- fail "kafka.existingSecret is set, but there is no port for Kafka clients: set ports.kafka=9092 or config.basic-auth=true, or remove the Secret" -}}
+{{- if and (include "proglog.kafkaUsers" .) (eq 0 (int .Values.ports.kafka)) (eq $tls.mode "disabled") -}}
+{{- fail "kafka.existingSecret is set, but there is no port for Kafka clients, and the other ports accept passwords only over TLS: set ports.kafka=9092, or use another tls.mode" -}}
+{{- end -}}
+{{- if and .Values.monitoring.podMonitor.existingSecret (eq $tls.mode "disabled") -}}
+{{- fail "monitoring.podMonitor.existingSecret is a client certificate, but tls.mode is disabled: remove it" -}}
 {{- end -}}
 {{- if and .Values.acl.model (not (include "proglog.hasPolicy" .)) -}}
 {{- fail "acl.model is set, but there is no access list, so every client could do everything: set acl.policy or acl.existingConfigMap, or remove the model" -}}

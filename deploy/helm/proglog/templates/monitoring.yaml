@@ -13,8 +13,22 @@ spec:
   selector:
     matchLabels: {{- include "proglog.selectorLabels" . | nindent 6 }}
   podMetricsEndpoints:
-    - port: health
-      path: /metrics
+    - path: /metrics
+      {{- with $monitoring.podMonitor.existingSecret }}
+      # With TLS, only the RPC port's metrics have the names of topics, groups and clients.
+      port: rpc
+      scheme: https
+      tlsConfig:
+        # Prometheus connects to a pod's IP address, which is not in its certificate.
+        serverName: {{ include "proglog.fullname" $ }}.{{ $.Release.Namespace }}.svc
+        ca:
+          secret: { name: {{ quote . }}, key: ca.crt }
+        cert:
+          secret: { name: {{ quote . }}, key: tls.crt }
+        keySecret: { name: {{ quote . }}, key: tls.key }
+      {{- else }}
+      port: health
+      {{- end }}
       interval: {{ $monitoring.podMonitor.interval }}
       # Alerts such as ProglogNoLeader are evaluated for each job, so each cluster needs its own. The name of the job must
       # contain proglog.

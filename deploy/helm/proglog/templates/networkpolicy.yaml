@@ -39,7 +39,7 @@ spec:
         {{- if .Values.ports.kafkaExternal }}
         - port: kafka-external
         {{- end }}
-    # Probes and Prometheus. This port has only health checks and metrics.
+    # Probes and Prometheus. This port has only health checks and metrics, which have no names if clients must log in.
     - ports:
         - port: health
 {{- end }}

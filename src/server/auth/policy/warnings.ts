@@ -13,6 +13,8 @@ export interface UnmatchedLine {
   /** The 1-based line number. */
   readonly line: number;
   readonly reason: string;
+  /** Whether the line was meant to deny. */
+  readonly denies: boolean;
 }
 
 interface Condition extends Pick<Term, "part" | "field"> {
@@ -49,7 +51,8 @@ export async function findUnmatchedLines(
     const [first] = failed;
     if (first === undefined || failed.includes(undefined)) continue;
     const reason = reasonOf(first.part, fields[first.field] ?? "", objects, tokenPrefix);
-    found.push({ line: number, reason });
+    const denies = !model.isAllowOnly && fields[model.fields.indexOf("p_eft")] === "deny";
+    found.push({ line: number, reason, denies });
   }
   return found;
 }

@@ -42,11 +42,11 @@ describe("permissions", () => {
     assert.equal(permissionOfRoute("DELETE", "/"), undefined);
   });
 
-  test("only health checks, and the lists of the caller's permissions and quotas, need no permission", () => {
+  test("only health checks need no login", () => {
     const open = [...ROUTES.keys()].filter(
       (path) => permissionOfRoute("GET", path)?.scope === "none",
     );
-    assert.deepEqual(open, ["/healthz", "/readyz", "/v1/permissions", "/v1/quotas"]);
+    assert.deepEqual(open, ["/healthz", "/readyz"]);
     assert.equal(permissionOfMethod("/grpc.health.v1.Health/Check")?.scope, "none");
   });
 });

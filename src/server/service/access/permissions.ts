@@ -33,6 +33,7 @@ export interface Permission {
 
 export type Operation =
   | "connect"
+  | "describeSelf"
   | "list"
   | "createProducer"
   | "produce"
@@ -54,6 +55,8 @@ const ADMINISTER: readonly Action[] = ["administer"];
 
 export const OPERATIONS: Readonly<Record<Operation, Permission>> = {
   connect: { scope: "none", actions: [], operators: [] },
+  // An empty list of actions requires only that the client has authenticated.
+  describeSelf: { scope: "cluster", actions: [], operators: [] },
   list: { scope: "anyTopic", actions: USE, operators: MONITOR, overriddenBy: USE },
   createProducer: { scope: "anyTopic", actions: PRODUCE, operators: [] },
   produce: { scope: "topic", actions: PRODUCE, operators: [] },
