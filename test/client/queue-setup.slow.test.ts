@@ -27,7 +27,7 @@ for (const kind of ["node", "browser"]) {
     await client.createTopic("prices", { compact: true, retention: { ms: 5_000 } });
     for (const same of [
       { compact: true, partitions: 1, retention: { ms: 5_000 } },
-      { retention: { bytes: Infinity, keepUnfinished: false } },
+      { retention: { bytes: Infinity }, settings: { "retention.unfinished": "workers" } },
       { settings: { "cleanup.policy": "delete, compact", "erased.records": "skip" } },
     ]) {
       await client.createTopic("prices", { ...same, ifMissing: true });
@@ -38,7 +38,7 @@ for (const kind of ["node", "browser"]) {
     assert.deepEqual(await client.createTopic("mails", KEEP), { created: false });
     await client.createTopic("mails", KEEP);
     assert.equal(warnings.length, 1);
-    assert.match(warnings.join(), /"mails".*retention\.unfinished is delete instead of keep/);
+    assert.match(warnings.join(), /"mails".*retention\.unfinished is workers instead of keep/);
     assert.deepEqual((await client.describeTopic("mails")).settings, {});
   });
 

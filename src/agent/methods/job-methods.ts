@@ -24,7 +24,9 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
     const jobs = await consumers.jobs(signal);
     const noted = <Response extends object>(response: Response): Response =>
       jobs.groupOf(key) === undefined ? { groupMissing: true, ...response } : response;
-    return { jobs, key, noted, caller: { signal, ...callerOf(key, access, sender, hasGate) } };
+    const creatorOf = (): string | undefined => jobs.groupOf(key)?.owner;
+    const caller = { signal, ...callerOf(key, creatorOf, access, sender, hasGate) };
+    return { jobs, key, noted, caller };
   };
   return {
     GetJobState: async (request, ...call) => {
@@ -70,6 +72,7 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
 
 function callerOf(
   { group: name, topic }: ConsumerKey,
+  creatorOf: () => string | undefined,
   access: CallAccess | undefined,
   sender: Sender,
   hasGate: boolean,
@@ -85,7 +88,10 @@ function callerOf(
       if (need === "delayed") return mayProduce.rejection(topic);
       if (need === "either" && mayProduce.allows(topic)) return undefined;
       const target = need === "letters" ? deadTopicOf({ name, topic }) : topic;
-      return access.withPermission(changeGroup).rejection(target);
+      const rejection = access.withPermission(changeGroup).rejection(target);
+      const creator = need === "group" ? creatorOf() : undefined;
+      if (rejection !== undefined || creator === undefined) return rejection;
+      return access.creatorRejection(name, topic, creator);
     },
   };
 }

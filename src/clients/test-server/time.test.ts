@@ -74,7 +74,7 @@ describe("advance", () => {
   });
 
   test("gives no attempt to a record that retention has deleted before", async () => {
-    const settings = { "retention.ms": String(HOUR_MS / 2) };
+    const settings = { "retention.ms": String(HOUR_MS / 2), "retention.unfinished": "delete" };
     await using server = await startTestServer({ topics: [{ name: "jobs", settings }] });
     const jobs = server.client().topic("jobs");
     await jobs.produce({ value: "a" });

@@ -16,11 +16,12 @@ import {
   sentence,
   Stat,
 } from "../kit/index.ts";
+import * as limits from "../limits.ts";
 import { useLatest, usePoll } from "../state/poll.ts";
 import { groupHref, hrefOf } from "../state/router.ts";
 import { withPoint } from "../state/series.ts";
 import { log } from "../state/server.ts";
-import { usePermissions } from "../state/session.ts";
+import { type TopicPermissions, usePermissions, useSession } from "../state/session.ts";
 import { withControls } from "./advice.ts";
 import { GroupCharts, type GroupHistory } from "./group-charts.tsx";
 import {
@@ -60,6 +61,26 @@ async function load(
   };
 }
 
+/** Empty if the creator is unknown, or differs between the group's topics. */
+async function creatorOf(name: string, signal: AbortSignal): Promise<string> {
+  const { groups } = await log.groupPage({ prefix: name, limit: 1, signal });
+  return groups[0]?.name === name ? groups[0].owner : "";
+}
+
+/** A client needs `produce` or `administer` to change a worker group that it has not created. */
+function inForeignGroup(
+  granted: ReadonlyMap<string, TopicPermissions>,
+  consumed: readonly { readonly topic: string }[],
+): ReadonlyMap<string, TopicPermissions> {
+  const may = new Map(granted);
+  for (const { topic } of consumed) {
+    const each = granted.get(topic);
+    if (each?.produce === false && !each.administer)
+      may.set(topic, { ...each, changeGroups: false });
+  }
+  return may;
+}
+
 export function GroupPage({ name }: { readonly name: string }): VNode {
   const { data, error } = usePoll<Loaded>(name, (signal, before) => load(name, signal, before));
   const [dialog, open] = useState<"reset" | "delete" | Control>();
@@ -67,7 +88,15 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
   const { topics: consumed = [], partitions = [] } = group ?? {};
   const topics = [...new Set([...consumed, ...partitions].map(({ topic }) => topic))];
   const permissions = usePermissions([...topics, ...consumed.map(({ deadTopic }) => deadTopic)]);
-  const may = useLatest(permissions.data);
+  const creator = usePoll(
+    group?.kind === "consumer" ? name : undefined,
+    (signal) => creatorOf(name, signal),
+    limits.permissionsPollMs,
+  ).data;
+  const subject = useSession().permissions.data?.subject;
+  const granted = useLatest(permissions.data);
+  const isOwn = Boolean(creator) && creator === subject;
+  const may = granted && (isOwn ? granted : inForeignGroup(granted, consumed));
   const title = printable(name) || "Group";
   if (error !== undefined && isMissing(error)) {
     return (

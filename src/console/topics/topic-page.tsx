@@ -175,7 +175,7 @@ function TabContent(
       <Empty
         icon="lock"
         title="You do not have permission to read these records"
-        text="Reading requires the “consume” permission on this topic."
+        text="Reading requires the “read” or “consume” permission on this topic."
       />
     </div>
   );

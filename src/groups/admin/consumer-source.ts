@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { GroupLane, GroupRecord, GroupSummary, GroupTopic, TopicState } from "#base";
 import { byText, CONSUMER } from "#groups/kafka/core";
+import { OPERATIONS } from "#server/service";
 import type {
   ConsumerDescription,
   ConsumerKey,
@@ -159,6 +160,8 @@ export class ConsumerSource implements GroupSource {
     const before = new Map(
       this.#table.describe(key, 0)?.partitions.map((each) => [each.partition, each.committed]),
     );
+    // The group may have been replaced during the search for the offsets.
+    this.#checkCreator(key);
     await this.#table.reset({ group, topic, offsets, order });
     const after =
       to === undefined
@@ -193,8 +196,9 @@ export class ConsumerSource implements GroupSource {
     const key = this.#keyOf(request);
     const deadTopic = this.#deadTopicOf(key);
     // A skip appends to the dead-letter topic. Consumers need no permission for that, because their failures do it too.
-    const { access, mayConsume } = this.#command;
-    if (access?.isGroupOperator === true && !mayConsume(key.topic)) access.check(deadTopic);
+    const { access } = this.#command;
+    const mayWork = access?.withPermission(OPERATIONS.work).allows(key.topic);
+    if (access?.isGroupOperator === true && !mayWork) access.check(deadTopic);
     await this.#table.skip(key, this.#positionOf(key, request));
     return { deadTopic };
   }
@@ -253,13 +257,22 @@ export class ConsumerSource implements GroupSource {
     return deadTopic;
   }
 
-  /** Resolves a command to a single group and topic. Throws unless the client may use that group. */
+  /** Resolves a command to a single group and topic. Throws unless the client may change that group. */
   #keyOf({ group, topic }: CommandRequest<"redrive">): ConsumerKey {
     const permitted = this.#permittedTopics(group);
     if (!topic && permitted.length > 1) throw severalTopics(group, permitted);
     const found = topic ? permitted.find((each) => each === topic) : permitted[0];
     if (found === undefined) throw notReading(group, topic ?? "", permitted);
-    return { group, topic: found };
+    const key = { group, topic: found };
+    this.#checkCreator(key);
+    return key;
+  }
+
+  #checkCreator({ group, topic }: ConsumerKey): void {
+    const creator = this.#table.summary({ group, topic })?.owner;
+    if (creator === undefined) throw unknownGroup(group);
+    const rejection = this.#command.access?.creatorRejection(group, topic, creator);
+    if (rejection !== undefined) throw rejection;
   }
 
   /**

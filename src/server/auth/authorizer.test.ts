@@ -176,6 +176,8 @@ describe("authorizer", () => {
       matchesObjectByPattern: false,
       plainLines: undefined,
       namesMonitor: false,
+      namesRead: false,
+      deniesByName: () => false,
       allows,
       allowsSomewhere: allows,
       allowsByName: allows,

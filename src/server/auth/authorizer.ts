@@ -123,8 +123,11 @@ export class AuthorizedCaller {
   isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean {
     if (this.#policy?.value.isAllowOnly !== false) return false;
     return (
-      this.#ask(actions, (policy, subject, action) =>
-        policy.deniesObject(subject, topic, action, derived),
+      this.#ask(
+        actions,
+        (policy, subject, action) =>
+          policy.deniesObject(subject, topic, action, derived) ||
+          isReadingDenied(policy, subject, topic, action),
       ) !== false
     );
   }
@@ -173,7 +176,9 @@ export class AuthorizedCaller {
    */
   #notPermitted(actions: readonly Action[], log: string): ProglogError {
     const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
-    const sentence = `${this.identity.subject} not permitted to ${actions.join(" or ")} to ${named}`;
+    // The book's clients expect "not permitted to consume" for a denied read.
+    const shown = actions.filter((action) => action !== "read").join(" or ");
+    const sentence = `${this.identity.subject} not permitted to ${shown} to ${named}`;
     return accessError("PERMISSION_DENIED", sentence);
   }
 
@@ -189,9 +194,10 @@ export class AuthorizedCaller {
     const { kind, subject } = this.identity;
     if (policy === undefined || kind !== "client") return undefined;
     if (this.#loginRejection?.() !== undefined) return undefined;
-    // `monitor` is granted only if the policy mentions it. Otherwise an allow-by-default policy that predates this
-    // action would grant it to every client.
-    const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
+    // `monitor` and `read` count only if the policy mentions them. Otherwise an allow-by-default policy that predates
+    // these actions would grant them to every client.
+    const isNamed = (action: Action): boolean =>
+      action === "read" ? policy.namesRead : action !== "monitor" || policy.namesMonitor;
     try {
       return actions.some((action) => isNamed(action) && question(policy, subject, action));
     } catch (error) {
@@ -204,14 +210,30 @@ export class AuthorizedCaller {
 }
 
 /**
- * Whether the policy allows the action. `backup` gives read access to every topic, so it requires a policy line that
- * names it explicitly. Otherwise wildcards written before this action existed would grant it.
+ * Whether the policy allows the action. `backup` and `read` require a policy line that names them. Otherwise wildcards
+ * written before these actions existed would reveal the topics for which other lines deny `consume`.
  */
 function isAllowed(policy: Policy, subject: string, log: string, action: Action): boolean {
-  return namesOf(log, policy).some(
+  const needsName = action === "backup" || action === "read";
+  const isGranted = namesOf(log, policy).some(
     (name) =>
       policy.allows(subject, name, action) &&
-      (action !== "backup" || policy.namesAction(subject, name, action)),
+      (!needsName || policy.namesAction(subject, name, action)),
+  );
+  return isGranted && !isReadingDenied(policy, subject, log, action);
+}
+
+/**
+ * `read` and `consume` both reveal records, so a line that denies one of them by name denies the other too. The
+ * exception is a line that denies `consume` for all topics, which describes a read-only client.
+ */
+function isReadingDenied(policy: Policy, subject: string, topic: string, action: Action): boolean {
+  if (policy.isAllowOnly || !policy.namesRead) return false;
+  if (action === "consume") return policy.deniesByName(subject, topic, "read");
+  return (
+    action === "read" &&
+    policy.deniesByName(subject, topic, "consume") &&
+    policy.deniesObject(subject, topic, "consume", "any-topic")
   );
 }
 

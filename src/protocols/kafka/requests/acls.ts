@@ -25,6 +25,7 @@ const CLUSTER = "kafka-cluster";
 const TOPIC_OPERATIONS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
   ["produce", [OPERATION.write]],
   ["consume", [OPERATION.read]],
+  ["read", [OPERATION.read]],
   ["monitor", [OPERATION.describe, OPERATION.describeConfigs]],
   ["administer", [OPERATION.create, OPERATION.delete, OPERATION.alter, OPERATION.alterConfigs]],
 ]);

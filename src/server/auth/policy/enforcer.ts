@@ -183,6 +183,15 @@ export class PolicyEnforcer {
     );
   }
 
+  /** Whether the request is denied by a line that names its action, rather than by a wildcard. Throws like `decide`. */
+  deniesByName(request: Request): boolean {
+    if (this.#model.isAllowOnly) return false;
+    const [isAllowed, line] = this.#enforce(request, this.#index.candidates(request));
+    if (isAllowed || line.length === 0) return false;
+    const [subject, object] = request;
+    return this.#enforce([subject, object, "unnamed-action" as Action], [line])[1].length === 0;
+  }
+
   /**
    * Whether a line denies the action to `subject` for some topic. A line that matches `default` does not count. Throws
    * like `decide`.

@@ -3,9 +3,16 @@ import { isOnlyUsedIn, problemOfExpression, problemOfPattern } from "./expressio
 import { roleFieldsOf } from "./model.ts";
 import type { PolicyModel } from "./model.ts";
 
-export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
+export type Action = "produce" | "consume" | "read" | "monitor" | "administer" | "backup";
 
-export const ACTIONS: readonly Action[] = ["produce", "consume", "monitor", "administer", "backup"];
+export const ACTIONS: readonly Action[] = [
+  "produce",
+  "consume",
+  "read",
+  "monitor",
+  "administer",
+  "backup",
+];
 const EFFECTS = ["allow", "deny"] as const;
 
 /** Returns why a field of a policy line cannot be used, or undefined if it can. */

@@ -38,15 +38,18 @@ export interface Policy {
    * wildcard, because the policy may have been written before `monitor` existed.
    */
   readonly namesMonitor: boolean;
+  /** The same for the `read` action. */
+  readonly namesRead: boolean;
   /** The subject, object and action of each line, if the model is the built-in one. */
   readonly plainLines: readonly (readonly string[])[] | undefined;
   /** Whether Casbin allows the request. Throws `CONFIGURATION` if Casbin fails to evaluate a policy line. */
   allows(subject: string, object: string, action: Action): boolean;
-  /** The next six methods are documented in `PolicyEnforcer`. They throw the same errors as `allows`. */
+  /** The next seven methods are documented in `PolicyEnforcer`. They throw the same errors as `allows`. */
   allowsSomewhere(subject: string, action: Action): boolean;
   allowsByName(subject: string, object: string, action: Action): boolean;
   namesAction(subject: string, object: string, action: Action): boolean;
   deniesObject(subject: string, object: string, action: Action, derived?: string): boolean;
+  deniesByName(subject: string, object: string, action: Action): boolean;
   deniesSomewhere(subject: string, action: Action): boolean;
   deniesAnyone(object: string, action: Action): boolean;
   /** Requests that were decided recently. */
@@ -66,12 +69,14 @@ const DENY_ALL: Policy = {
   isAllowOnly: true,
   matchesObjectByPattern: false,
   namesMonitor: false,
+  namesRead: false,
   plainLines: [],
   allows: () => false,
   allowsSomewhere: () => false,
   allowsByName: () => false,
   namesAction: () => false,
   deniesObject: () => false,
+  deniesByName: () => false,
   deniesSomewhere: () => false,
   deniesAnyone: () => false,
   decided: [],
@@ -150,8 +155,8 @@ async function inFile<T>(
   }
 }
 
-/** Whether a line names `monitor` as an action, as opposed to a client, role or log that has the same name. */
-function isMonitorNamed(model: PolicyModel, lines: readonly PolicyLine[]): boolean {
+/** Whether a line names `name` as an action, as opposed to a client, role or log that has the same name. */
+function isActionNamed(name: Action, model: PolicyModel, lines: readonly PolicyLine[]): boolean {
   const { request, fields: columns, matcher } = model;
   const [subject, object, action] = request;
   const isComparedWith = (part: string, column: string): boolean =>
@@ -163,9 +168,10 @@ function isMonitorNamed(model: PolicyModel, lines: readonly PolicyLine[]): boole
       isComparedWith(action, column) ||
       !(isComparedWith(subject, column) || isComparedWith(object, column)),
   );
+  const word = new RegExp(`\\b${name}\\b`);
   return lines.some(({ section, fields }) =>
     fields.some((field, at) => {
-      if (!/\bmonitor\b/.test(field)) return false;
+      if (!word.test(field)) return false;
       return section === "p" ? canBeAction[at] : matcher.includes(`${section}(${action},`);
     }),
   );
@@ -175,6 +181,7 @@ class CasbinPolicy implements Policy {
   readonly isAllowOnly: boolean;
   readonly matchesObjectByPattern: boolean;
   readonly namesMonitor: boolean;
+  readonly namesRead: boolean;
   readonly plainLines: Policy["plainLines"];
   readonly unmatchedLines: Policy["unmatchedLines"];
   readonly #enforcer: PolicyEnforcer;
@@ -192,7 +199,8 @@ class CasbinPolicy implements Policy {
     const { isAllowOnly, matcher, request } = model;
     this.unmatchedLines = (log, tokenPrefix) =>
       findUnmatchedLines(model, lines, namesOf(log, this), tokenPrefix);
-    this.namesMonitor = isMonitorNamed(model, lines);
+    this.namesMonitor = isActionNamed("monitor", model, lines);
+    this.namesRead = isActionNamed("read", model, lines);
     this.isAllowOnly = isAllowOnly;
     this.plainLines = isDefaultModel(model)
       ? lines.filter(({ section }) => section === "p").map(({ fields }) => fields)
@@ -237,6 +245,11 @@ class CasbinPolicy implements Policy {
   deniesObject(subject: string, object: string, action: Action, derived?: string): boolean {
     const ask = (): boolean => this.#enforcer.deniesObject([subject, object, action], derived);
     return this.#cached(`denied ${action} ${subject}\n${derived ?? ""}\n${object}`, ask);
+  }
+
+  deniesByName(subject: string, object: string, action: Action): boolean {
+    const ask = (): boolean => this.#enforcer.deniesByName([subject, object, action]);
+    return this.#cached(`denied-by-name ${action} ${subject}\n${object}`, ask);
   }
 
   deniesSomewhere(subject: string, action: Action): boolean {

@@ -116,6 +116,7 @@ const ANY_TOPIC = "*";
 const ALONE: Readonly<Record<Action, readonly Action[]>> = {
   produce: ["produce"],
   consume: ["consume"],
+  read: ["read"],
   monitor: ["monitor"],
   administer: ["administer"],
   backup: ["backup"],
@@ -318,6 +319,23 @@ export class CallAccess {
     return error;
   }
 
+  /**
+   * Returns an error unless the caller has created the worker group, or may produce to its topic or administer it. Such
+   * a client is responsible for the jobs, which a change of the group can destroy. `creator` is empty if it is unknown.
+   */
+  creatorRejection(group: string, topic: string, creator: string): ProglogError | undefined {
+    const { subject } = this.caller;
+    if (creator !== "" && creator === subject) return undefined;
+    for (const permission of [OPERATIONS.produce, OPERATIONS.administerTopic]) {
+      if (this.#rejectionFor(permission, topic) === undefined) return undefined;
+    }
+    const error = denied(
+      `${subject} is not permitted to change the group "${group}", because it has not created that group: this requires the additional "produce" or "administer" permission on ${topic}`,
+    );
+    this.#report("denied", topic, error, group);
+    return error;
+  }
+
   /** Whether a group reads a topic that the caller may not consume. Logs nothing. */
   lacksTopicOf(claims: GroupClaims | undefined): boolean {
     return this.#obstacleIn(claims)?.topic !== undefined;
@@ -393,7 +411,7 @@ export class CallAccess {
       );
     }
     if (error === undefined) {
-      if (permission !== OPERATIONS.consume) return undefined;
+      if (permission !== OPERATIONS.consume && permission !== OPERATIONS.work) return undefined;
       const original = isDerivedName(topic) ? this.#context.sourcesOf(topic).at(-1) : topic;
       const hasAllGroups = isInternalName(original ?? topic, this.#context.topics);
       return hasAllGroups ? this.#rejectionOfAllGroups(topic) : undefined;

@@ -7,7 +7,7 @@ import { BACKUP_METHODS, CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS } from
 import type { LogMethodName } from "#api/codecs";
 import { METHOD_NAMES, METHODS } from "#api/methods";
 
-export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
+export type Action = "produce" | "consume" | "read" | "monitor" | "administer" | "backup";
 
 /** The permission that an operation requires. Any one action from a list is sufficient. */
 export interface Permission {
@@ -38,6 +38,7 @@ export type Operation =
   | "createProducer"
   | "produce"
   | "consume"
+  | "work"
   | "describeTopic"
   | "administerTopic"
   | "joinGroup"
@@ -49,7 +50,8 @@ export type Operation =
 
 const PRODUCE: readonly Action[] = ["produce"];
 const CONSUME: readonly Action[] = ["consume"];
-const USE: readonly Action[] = ["produce", "consume"];
+const READ: readonly Action[] = ["consume", "read"];
+const USE: readonly Action[] = ["produce", "consume", "read"];
 const MONITOR: readonly Action[] = ["monitor", "administer"];
 const ADMINISTER: readonly Action[] = ["administer"];
 
@@ -60,7 +62,9 @@ export const OPERATIONS: Readonly<Record<Operation, Permission>> = {
   list: { scope: "anyTopic", actions: USE, operators: MONITOR, overriddenBy: USE },
   createProducer: { scope: "anyTopic", actions: PRODUCE, operators: [] },
   produce: { scope: "topic", actions: PRODUCE, operators: [] },
-  consume: { scope: "topic", actions: CONSUME, operators: [] },
+  // Reads and lookups, which change no group.
+  consume: { scope: "topic", actions: READ, operators: [] },
+  work: { scope: "topic", actions: CONSUME, operators: [] },
   describeTopic: { scope: "topic", actions: USE, operators: MONITOR, overriddenBy: USE },
   administerTopic: {
     scope: "topic",
@@ -70,6 +74,7 @@ export const OPERATIONS: Readonly<Record<Operation, Permission>> = {
   },
   joinGroup: { scope: "group", actions: CONSUME, operators: [] },
   describeGroup: { scope: "group", actions: CONSUME, operators: MONITOR },
+  // A worker group also requires `CallAccess.creatorRejection` to pass.
   changeGroup: {
     scope: "group",
     actions: CONSUME,
@@ -97,8 +102,8 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   ConsumeTopic: "consume",
   Search: "consume",
   // A worker's outputs need `produce` for their topics.
-  Work: "consume",
-  WorkStream: "consume",
+  Work: "work",
+  WorkStream: "work",
   GetOffsets: "describeTopic",
   ListTopics: "list",
   GetServers: "list",
@@ -119,7 +124,7 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   "POST /v1/records": "produce",
   "POST /v1/schedule": "produce",
   "POST /v1/search": "consume",
-  "POST /v1/work": "consume",
+  "POST /v1/work": "work",
   "GET /v1/offsets": "describeTopic",
   "GET /v1/servers": "list",
   "GET /v1/topics": "list",
