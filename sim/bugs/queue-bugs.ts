@@ -12,7 +12,7 @@ export const QUEUE_BUGS: readonly Mistake[] = [
   {
     name: "removal-trusts-estimate",
     file: "src/cluster/replica/unfinished/guarded-removals.ts",
-    find: "removal.offset <= end",
+    find: "removal.offset <= this.#deletableEnd(progressOf, partition, limit)",
     replace: "true",
     why: "a group that is reset or created during a pass of retention loses records",
   },

@@ -1,8 +1,8 @@
 /**
- * Follows the committed entries, and checks the topics with `retention.unfinished=keep`. The rules exempt records
- * that the operator has deleted. `ledger.ts` has U4 and U5.
+ * Follows the committed entries, and checks the topics that have `retention.unfinished=keep` or `workers`. The rules
+ * exempt records that the operator has deleted. `ledger.ts` has U4 and U5.
  *
- * - U1: a removal deletes no record that a stored group has not finished, and none of a topic without groups.
+ * - U1: a removal deletes no record that a stored group has not finished, and with `keep` none of a topic without groups.
  * - U2: no reset, redrive or new group begins at a deleted record, and no group skips one.
  * - U6: a removal deletes no record that is assigned to a Kafka group without a commit, even if its member is gone.
  */
@@ -54,7 +54,9 @@ export class QueueChecker {
 
   get kept(): Partition[] {
     return [...this.topics.all]
-      .filter(({ settings }) => settings["retention.unfinished"] === "keep")
+      .filter(({ settings }) =>
+        ["keep", "workers"].includes(settings["retention.unfinished"] ?? ""),
+      )
       .flatMap(({ partitions }) => partitions);
   }
 
@@ -111,7 +113,7 @@ export class QueueChecker {
     this.#count(`removals.${from.topic.name}`);
     const positions = this.#positionsIn(from);
     const what = `the records below ${to} of ${nameOf(from)} are deleted`;
-    if (positions.length === 0) this.#report("U1", `${what}, but it has no group`);
+    if (positions.length === 0 && isKeep(from)) this.#report("U1", `${what}, but it has no group`);
     for (const { group, offset } of positions) {
       if (offset < to) this.#report("U1", `${what}, but ${group} has not finished ${offset}`);
     }
@@ -152,12 +154,16 @@ export class QueueChecker {
         offset: Math.min(next, ...fronts.map(({ from }) => from)),
       });
     }
-    for (const group of this.#kafka.groupIdsIn(of.topicId)) {
+    for (const group of isKeep(of) ? this.#kafka.groupIdsIn(of.topicId) : []) {
       const { offset = 0, metadata = OF_CLIENT } = this.#kafka.offset(group, of) ?? {};
       positions.push({ group, offset, mayBeDeleted: metadata === OF_CLIENT });
     }
     return positions;
   }
+}
+
+function isKeep({ topic }: Partition): boolean {
+  return topic.settings["retention.unfinished"] === "keep";
 }
 
 export function nameOf({ topic, partition }: Partition): string {

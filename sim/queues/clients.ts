@@ -18,7 +18,7 @@ const PARTITIONS = 2;
 export const KEEP: TopicSettings = { "retention.unfinished": "keep" };
 const LIMITS: Readonly<Record<Topic, TopicSettings>> = {
   age: { "retention.ms": "100" },
-  size: { "retention.bytes": "200" },
+  size: { "retention.bytes": "200", "retention.unfinished": "workers" },
   total: {},
 };
 

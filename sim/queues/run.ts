@@ -1,5 +1,5 @@
 /**
- * The subject `queues`: topics with `retention.unfinished=keep` under an age limit, a size limit and the total limit,
+ * The subject `queues`: topics that keep unfinished records under an age limit, a size limit and the total limit,
  * with both kinds of groups, transactions and restores. A pipeline of real workers runs beside them, and stalls after
  * the storm. The other rules are in `checker.ts` (U1, U2, U6), `ledger.ts` (U4, U5), `restores.ts` (U7),
  * `stalls.ts` (U8 to U11) and `combined-entries.ts` (U12).
