@@ -253,14 +253,17 @@ test("groups and transactions with several topics", async (t) => {
       const consumer = await as("consumer");
       assert.equal(await commitAs(consumer, wages), 0);
       const skip = { group: wages.workers, topic: "wages", offset: 0 };
+      assert.match((await consumer.control("SkipRecord", skip)).text, /has not created that group/);
+      await consumer.http("POST /v1/work?topic=wages&group=own", { max_leases: 0 });
       assert.match(
-        (await consumer.control("SkipRecord", skip)).text,
+        (await consumer.control("SkipRecord", { ...skip, group: "own" })).text,
         /is not processing or waiting for the record/,
       );
       assert.equal(
-        await statusOf(consumer, "CancelJob", { log: "wages", group: wages.workers, offset: 0 }),
+        await statusOf(consumer, "CancelJob", { log: "wages", group: "own", offset: 0 }),
         0,
       );
+      assert.equal(await statusOf(consumer, "DeleteGroup", { group: "own" }), 0);
     },
   );
 

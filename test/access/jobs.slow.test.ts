@@ -16,7 +16,12 @@ p, watcher, default, monitor, allow
 `;
 
 test("cancelling, retrying and listing jobs", async (t) => {
-  const { as, events } = await startGuarded(t, POLICY, { servers: 2, model: DENY_MODEL });
+  // A consumer needs this to change a group that it has not created.
+  const owners = ["reader", "limited", "barred"].map(
+    (name) => `p, ${name}, mail, administer, allow\n`,
+  );
+  const policy = POLICY + owners.join("");
+  const { as, events } = await startGuarded(t, policy, { servers: 2, model: DENY_MODEL });
   const root = await as("root");
   const names = ["writer", "reader", "limited", "barred", "ops", "watcher"];
   const clients = new Map(

@@ -22,13 +22,14 @@ const POLICY = `
 ${["produce", "consume", "administer"].map((action) => `p, root, *, ${action}\np, other, news, ${action}`).join("\n")}
 p, writer, orders, produce
 p, reader, orders, consume
+p, viewer, orders, read
 p, team, orders, administer
 p, ops, default, administer
 p, watcher, default, monitor
 p, watcher, default, backup
 ${Array.from({ length: 200 }, (_, n) => `p, service-${n}, topic-${n}, consume`).join("\n")}
 `;
-const CLIENTS = ["stranger", "other", "writer", "reader", "team", "ops", "watcher"];
+const CLIENTS = ["stranger", "other", "writer", "reader", "viewer", "team", "ops", "watcher"];
 
 interface Attempt {
   readonly name: string;
@@ -257,7 +258,7 @@ const ROWS: Record<
     ],
   },
   consume: {
-    allowed: ["reader"],
+    allowed: ["reader", "viewer"],
     attempts: [
       log("Consume", consumeRequest(0, orders)),
       log("ConsumeStream", consumeRequest(0, orders)),
@@ -274,9 +275,6 @@ const ROWS: Record<
       ),
       http("GET /v1/records?topic=orders&offset=0"),
       http("GET /v1/records?topic=orders&partition=all"),
-      log("Work", api.encodeWorkRequest(WORK)),
-      log("WorkStream", api.encodeWorkRequest(WORK)),
-      http("POST /v1/work?topic=orders&group=workers", {}),
       control("GetJobState", { ...orders, group: "workers", partition: 0, offset: 0 }),
       http("GET /v1/jobs/state?topic=orders&group=workers&partition=0&offset=0"),
       control("WaitForJobs", {
@@ -335,8 +333,16 @@ const ROWS: Record<
       }),
     ],
   },
+  work: {
+    allowed: ["reader"],
+    attempts: [
+      log("Work", api.encodeWorkRequest(WORK)),
+      log("WorkStream", api.encodeWorkRequest(WORK)),
+      http("POST /v1/work?topic=orders&group=workers", {}),
+    ],
+  },
   describeTopic: {
-    allowed: ["writer", "reader", "team", "ops", "watcher"],
+    allowed: ["writer", "reader", "viewer", "team", "ops", "watcher"],
     attempts: [
       log("GetOffsets", api.encodeGetOffsetsRequest({ ...orders, timestampMs: undefined })),
       log("ListTopics", Buffer.alloc(0), "orders"),

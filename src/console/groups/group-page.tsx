@@ -75,8 +75,9 @@ function inForeignGroup(
   const may = new Map(granted);
   for (const { topic } of consumed) {
     const each = granted.get(topic);
-    if (each?.produce === false && !each.administer)
+    if (each?.produce === false && !each.administer) {
       may.set(topic, { ...each, changeGroups: false });
+    }
   }
   return may;
 }
