@@ -194,6 +194,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "compaction-erased-during-round": async () => (await ofCompaction()).erasedDuringRound(),
   "compaction-frequent-elections": async () =>
     (await import("../compaction/elections.ts")).frequentElections(),
+  "tiering-interrupted-join-across-gap": async () =>
+    (await import("../tiering/scripts.ts")).interruptedJoinAcrossGap(),
   "years-reads-in-merge": async () => (await ofYears()).readsInMerge(),
   "years-start-after-merge": async () => (await ofYears()).startAfterMerge(),
   "years-uncommitted-removal": async () => (await ofYears()).uncommittedRemoval(),

@@ -57,6 +57,8 @@ export class Tier implements Companion {
   readonly #options: TierOptions;
   /** What `meta.json` has. */
   #coldArchive: string | undefined;
+  /** From the beginning of a join until the replica has started, which can take several lives. */
+  #isJoining = false;
 
   constructor(machine: ReplicaMachine, options: TierOptions) {
     this.machine = machine;
@@ -73,7 +75,13 @@ export class Tier implements Companion {
     const ports = { store, clock: process.clock, random };
     this.store = store;
     const isNew = log.lastIndex === 0 && log.hardState.configuration.voters.length === 0;
-    if (isNew && this.clusterId === CLUSTER_ID) await this.#join(log, ports).catch(worldsError);
+    if (isNew && this.clusterId === CLUSTER_ID) {
+      this.#isJoining = true;
+      await this.#join(log, ports).catch(worldsError);
+    }
+    // If a fault has interrupted the join's last step, recovery has completed it. A server repeats the join instead
+    // (`agent/archive/join.ts`), with the same result: its cold segments come from the archive, not from evictions.
+    if (this.#isJoining) this.joinedEnd = log.lastIndex + 1;
     store.steps = machine.steps;
     this.lastSource = archiveEntrySource({ ...ports, owner: () => this.clusterId });
     const data = this.#dataOf(log, () => CLUSTER_ID);
@@ -98,6 +106,7 @@ export class Tier implements Companion {
 
   started(replica: Replica): void {
     const { writer } = this;
+    this.#isJoining = false;
     replica.forgetter.archive = writer;
     const tell = (): void => writer?.setLeading(replica.isLeading);
     replica.onChange(tell);
@@ -167,7 +176,6 @@ export class Tier implements Companion {
     if (plan === undefined) return;
     this.#coldArchive = String(plan.view.head.archiveId);
     await fillForJoin({ ...ports, ...plan, log, newState: () => new ProducerTable() });
-    this.joinedEnd = log.lastIndex + 1;
     this.#options.count("joinsFromTheArchive");
   }
 

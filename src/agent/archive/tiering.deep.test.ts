@@ -12,6 +12,7 @@ import { succeeds } from "../../../test/support/server.ts";
 import { Deferred } from "#base";
 import type { ProglogError } from "#base";
 import { openStore, runBackup } from "#storage/archive";
+import { directoryState, realDisk } from "#storage/log";
 import type { Agent } from "../agent.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import { packSourceOf } from "./pack-source.ts";
@@ -187,13 +188,18 @@ test("a server with cold segments", async (t) => {
     assert.equal(agent.replica.status.leader, 0);
   });
 
-  await t.test("is joined by a server that does not copy the history", async () => {
+  await t.test("is joined without a copy of the history, even after a failed attempt", async () => {
     const leader = await servers.start("first", TIERED);
-    const second = await servers.start("second", {
-      ...TIERED,
-      ...seedOf(leader),
-      nodeName: "second",
-    });
+    const settings = { ...TIERED, ...seedOf(leader), nodeName: "second" };
+    // The last step of a join deletes the empty log. Recovery would complete that step, but the join starts over.
+    const unlink = (path: string): Promise<void> =>
+      path.endsWith(".log")
+        ? Promise.reject(Object.assign(new Error("i/o error"), { code: "EIO" }))
+        : realDisk.unlink(path);
+    const options = { disk: { ...realDisk, unlink }, onFailure: () => undefined };
+    await assert.rejects(servers.start("second", settings, options), { code: "STORAGE_FAILED" });
+    assert.equal(await directoryState(servers.path("second")), "incomplete");
+    const second = await servers.start("second", settings);
     await until(
       () => second.replica.status.configuration.voters.length === 2,
       () => "the new server has no vote",
