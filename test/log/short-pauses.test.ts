@@ -12,6 +12,9 @@ import { ManualClock } from "./manual-clock.ts";
 import { appendBatch, DIRECTORY, openOn, prepare } from "./workload.ts";
 
 const PATH = `${SEGMENT}.log`;
+const STATE = `${DIRECTORY}/raft.state`;
+const MARK_AT = 16_384;
+const COMMIT_INDEX_AT = MARK_AT + 56;
 const GROUPS_FOR_ZEROS = limits.zerosAfterGroups + 2;
 
 class PausingLog {
@@ -84,9 +87,6 @@ test("a long pause cuts the zeros, and stores the commit index in a fence", asyn
 });
 
 describe("the commit index after a short pause", () => {
-  const STATE = `${DIRECTORY}/raft.state`;
-  const COMMIT_INDEX_AT = 16_384 + 56;
-
   async function committedLog(): Promise<PausingLog> {
     const rig = await PausingLog.after(GROUPS_FOR_ZEROS);
     await rig.append(3);
@@ -109,6 +109,126 @@ describe("the commit index after a short pause", () => {
     const reopened = await openOn(copy, ONE_SEGMENT);
     assert.deepEqual([reopened.commitIndex, reopened.repairs.damage.length], [0, 1]);
   });
+});
+
+describe("a commit index that rises after the idle fence", () => {
+  const MARK_CALLS = ["write state", "sync state"];
+
+  async function fencedLog(fsync = true): Promise<PausingLog> {
+    const rig = await PausingLog.after(2, fsync);
+    await rig.pause(limits.idleFenceDelayMs);
+    return rig;
+  }
+
+  async function reopen(rig: PausingLog): Promise<Log> {
+    return (rig.log = await openOn(rig.disk, { ...ONE_SEGMENT, clock: rig.clock }));
+  }
+
+  async function afterPowerFailure({ disk }: PausingLog): Promise<Log> {
+    return openOn(disk.clone().crash({ keep: "none" }), ONE_SEGMENT);
+  }
+
+  test("is stored with one fsync", async () => {
+    const rig = await fencedLog();
+    for (const index of [1, 2]) {
+      rig.log.setCommitIndex(index);
+      assert.deepEqual(await rig.callsOf(() => rig.pause()), MARK_CALLS);
+      assert.equal((await afterPowerFailure(rig)).commitIndex, index);
+    }
+    rig.log.setCommitIndex(2);
+    assert.deepEqual(await rig.callsOf(() => rig.pause(10 * limits.idleFenceDelayMs)), []);
+  });
+
+  test("is written without an fsync if fsync is relaxed", async () => {
+    const rig = await fencedLog(false);
+    rig.log.setCommitIndex(2);
+    assert.deepEqual(await rig.callsOf(() => rig.pause()), ["write state"]);
+    assert.equal((await openOn(rig.disk.clone(), ONE_SEGMENT)).commitIndex, 2);
+  });
+
+  test("is stored if it rises during the fsync of that fence", async () => {
+    const rig = await PausingLog.after(2);
+    const sync = rig.disk.hold({ kind: "sync", path: /\.log$/ });
+    await rig.pause(limits.idleFenceDelayMs);
+    rig.log.setCommitIndex(2);
+    sync.release();
+    await rig.pause();
+    assert.equal((await afterPowerFailure(rig)).commitIndex, 2);
+  });
+
+  test("needs no fsync of its own if an append follows", async () => {
+    const rig = await fencedLog();
+    rig.log.setCommitIndex(2);
+    const calls = await rig.callsOf(() => rig.appendAndPause());
+    assert.deepEqual(calls, ["write log", "sync log", ...MARK_CALLS]);
+  });
+
+  for (const [when, end] of [
+    ["after a short pause", (rig: PausingLog) => rig.pause()],
+    ["at the shutdown", (rig: PausingLog) => rig.log.close()],
+  ] as const) {
+    test(`is stored ${when} by a log that has had no append since a clean shutdown`, async () => {
+      const rig = await fencedLog();
+      await rig.log.close();
+      (await reopen(rig)).setCommitIndex(2);
+      await end(rig);
+      assert.equal((await afterPowerFailure(rig)).commitIndex, 2);
+    });
+  }
+
+  test("is stored again after a truncation has removed its fence", async () => {
+    const rig = await PausingLog.after(2);
+    rig.log.setCommitIndex(1);
+    await rig.pause(limits.idleFenceDelayMs);
+    await rig.log.truncation.removeFrom(2);
+    await rig.pause();
+    assert.equal((await afterPowerFailure(rig)).commitIndex, 1);
+  });
+
+  test("is stored when a full disk has room again, without retries in between", async () => {
+    const rig = await fencedLog();
+    rig.disk.inject({ kind: "write", path: /raft\.state/ }, { error: "ENOSPC" });
+    rig.log.setCommitIndex(2);
+    assert.deepEqual(await rig.callsOf(() => rig.pause()), ["write state"]);
+    assert.deepEqual(await rig.callsOf(() => rig.pause()), []);
+    await rig.pause(limits.freeBytesCheckIntervalMs);
+    assert.equal((await afterPowerFailure(rig)).commitIndex, 2);
+  });
+
+  test("does not lower the mark of a log that has lost its end", async () => {
+    const rig = await PausingLog.after(1);
+    const { sizeBytes } = rig.log.entries;
+    await rig.appendAndPause();
+    const disk = rig.disk.clone();
+    disk.medium.resize(PATH, sizeBytes);
+    const clock = new ManualClock();
+    (await openOn(disk, { ...ONE_SEGMENT, clock })).setCommitIndex(1);
+    const markBytes = (): Uint8Array => disk.medium.bytes(STATE).slice(MARK_AT, COMMIT_INDEX_AT);
+    const before = markBytes();
+    clock.advance(limits.idleFenceMs);
+    await nextTurn();
+    assert.deepEqual(markBytes(), before);
+  });
+
+  test("is stored if a crash has left the mark behind the log", async () => {
+    const rig = await PausingLog.after(1);
+    await rig.append();
+    const disk = rig.disk.clone();
+    const clock = new ManualClock();
+    (await openOn(disk, { ...ONE_SEGMENT, clock })).setCommitIndex(2);
+    clock.advance(limits.idleFenceMs);
+    await nextTurn();
+    assert.equal((await openOn(disk.clone(), ONE_SEGMENT)).commitIndex, 2);
+  });
+});
+
+test("a commit index that rises before the idle fence takes no fsync of its own", async () => {
+  const rig = await PausingLog.after(1);
+  rig.log.setCommitIndex(1);
+  const calls = await rig.callsOf(async () => {
+    for (let n = 0; n < 3; n++) await rig.pause(limits.idleFenceDelayMs);
+  });
+  assert.deepEqual(calls, ["write log", "sync log"]);
 });
 
 test("the first append after a long pause does not wait for the mark", async () => {

@@ -64,7 +64,7 @@ export interface AppenderDeps {
  * No fence covers the last group before a pause, so the appender then saves the synced mark and the commit index. That
  * takes one fsync, and unlike a fence, the mark cannot share a damaged sector with the group. Only after a longer pause
  * does the appender truncate its preallocated zeros and write a fence, because a log with a few appends per second would
- * otherwise do that for each of them.
+ * otherwise do that for each of them. If the commit index rises after that fence, the appender saves the mark again.
  *
  * Invariants: writes never overlap; a group is written only after the previous one was fsynced
  * (unless fsync is relaxed); `written` never exceeds the content of the file; after a failure,
@@ -105,12 +105,16 @@ export class Appender {
   #isTruncating = false;
   #failure: ProglogError | undefined;
   /** The idle work that is due once the queue is empty. A fence includes the mark. */
-  #idleWork: "mark" | "fence" | undefined;
+  #idleWork: "mark" | "fence" | "commit" | undefined;
   #cancelIdleWork: (() => void) | undefined;
   /** When the idle fence is due. Undefined if no entries were written after the last fence. */
   #fenceAtMs: number | undefined;
   /** When the first write that the synced mark does not cover began. Undefined if there is none. */
   #unmarkedSinceMs: number | undefined;
+  /** The commit index that the segments' files are known to have. The synced mark may have a higher one. */
+  #fencedCommitIndex: number;
+  /** When to try again, after a full disk has rejected a mark with a late commit index. */
+  #commitRetryAtMs = -Infinity;
 
   constructor(deps: AppenderDeps) {
     this.#options = deps.options;
@@ -126,7 +130,7 @@ export class Appender {
     this.#replay = deps.replay;
     this.#control = deps.control;
     this.#appended = this.#written = this.#durable = deps.end;
-    this.#commitIndex = deps.commitIndex;
+    this.#commitIndex = this.#fencedCommitIndex = deps.commitIndex;
     this.#file = deps.file;
     this.#plannedFirstIndex = deps.segments.active.firstIndex;
     this.#plannedBytes = deps.segments.active.sizeBytes;
@@ -162,6 +166,7 @@ export class Appender {
   setCommitIndex(index: number): void {
     assert(index < this.#appended.index, "the commit index is at most the last index");
     this.#commitIndex = Math.max(this.#commitIndex, index);
+    if (this.#hasLateCommit) this.#scheduleIdleWork();
   }
 
   append(entry: Entry): void {
@@ -262,6 +267,8 @@ export class Appender {
     const { active } = this.#segments;
     this.#appended = this.#written = this.#durable = active.end;
     this.#commitIndex = Math.min(this.#commitIndex, active.end.index - 1);
+    // A truncation may have removed the last fence.
+    this.#fencedCommitIndex = 0;
     this.#plannedFirstIndex = active.firstIndex;
     this.#plannedBytes = active.sizeBytes;
   }
@@ -295,6 +302,10 @@ export class Appender {
       fenced = this.#written;
       if (this.#failure === undefined && this.#fenceAtMs !== undefined && !this.#exclusive) {
         this.#idleWork = "fence";
+        await this.#settle();
+      }
+      if (this.#failure === undefined && this.#hasLateCommit && !this.#exclusive) {
+        this.#idleWork = "commit";
         await this.#settle();
       }
     } while (this.#exclusive || (!this.#failure && (!isIdle() || fenced !== this.#written)));
@@ -452,6 +463,7 @@ export class Appender {
   async #doIdleWork(): Promise<void> {
     const work = this.#idleWork;
     this.#idleWork = undefined;
+    if (work === "commit") return this.#saveLateCommit();
     if (work === "fence" && this.#fenceAtMs !== undefined) await this.#writeIdleFence();
     // A full disk must not stop an idle log. Each attempt at the fence tries the mark again.
     const isBehind = this.#stateFile.mark?.index !== this.mark.index;
@@ -463,6 +475,7 @@ export class Appender {
     if (!this.#options.fsync) await this.#syncRelaxed();
     this.#zeros.rest();
     await this.#cutZeros();
+    const { commitIndex } = this.mark;
     const end = this.#putFence(this.#bufferOf(FENCE_BYTES), active.head.salt);
     try {
       await this.#file.write(this.#buffer.subarray(0, end), active.sizeBytes);
@@ -477,6 +490,31 @@ export class Appender {
     active.grow(active.sizeBytes + end, active.end);
     this.#plannedBytes += FENCE_BYTES;
     this.#fenceAtMs = undefined;
+    this.#fencedCommitIndex = commitIndex;
+  }
+
+  /**
+   * Whether the commit index has risen after the idle fence, so that no pending write would store it. After a crash,
+   * the server would then serve less than before.
+   */
+  get #hasLateCommit(): boolean {
+    if (this.#fenceAtMs !== undefined) return false;
+    const storedIndex = Math.max(this.#fencedCommitIndex, this.#stateFile.mark?.commitIndex ?? 0);
+    return this.mark.commitIndex > storedIndex;
+  }
+
+  async #saveLateCommit(): Promise<void> {
+    if (!this.#hasLateCommit) return;
+    const stored = this.#stateFile.mark;
+    const { index, segment, commitIndex } = this.mark;
+    // Unless a crash has left the stored mark behind, only its commit index changes. Its position may be the evidence
+    // of lost entries, and its `clean` flag still holds.
+    const isBehind = stored === undefined || stored.index < index || stored.segment < segment;
+    const mark = isBehind ? this.mark : { ...stored, commitIndex };
+    await durably(this.#stateFile.saveMark(mark, { isOptional: true }));
+    if (this.#stateFile.mark?.commitIndex !== commitIndex) {
+      this.#commitRetryAtMs = this.#options.clock.monotonic() + limits.freeBytesCheckIntervalMs;
+    }
   }
 
   async #syncRelaxed(): Promise<void> {
@@ -501,13 +539,19 @@ export class Appender {
   #scheduleIdleWork(): void {
     const { clock, idleFenceMs } = this.#options;
     const fenceAtMs = this.#fenceAtMs;
-    if (this.#failure !== undefined || fenceAtMs === undefined || this.#exclusive) return;
+    if (this.#failure !== undefined || this.#exclusive) return;
+    if (fenceAtMs === undefined && !this.#hasLateCommit) return;
     const isMarked = this.#unmarkedSinceMs === undefined;
+    const dueAtMs = fenceAtMs ?? this.#commitRetryAtMs;
     const delayMs = isMarked
-      ? Math.max(idleFenceMs, Math.ceil(fenceAtMs - clock.monotonic()))
+      ? Math.max(idleFenceMs, Math.ceil(dueAtMs - clock.monotonic()))
       : idleFenceMs;
+    this.#cancelIdleWork?.();
     this.#cancelIdleWork = clock.after(delayMs, () => {
-      this.#idleWork = isMarked || clock.monotonic() >= fenceAtMs ? "fence" : "mark";
+      // `restart` lets its callback raise the commit index during a truncation, whose end schedules the work again.
+      if (this.#exclusive) return;
+      if (fenceAtMs === undefined) this.#idleWork ??= "commit";
+      else this.#idleWork = isMarked || clock.monotonic() >= fenceAtMs ? "fence" : "mark";
       this.#runSoon();
     });
   }

@@ -254,7 +254,7 @@ export class Log implements AsyncDisposable {
     return this.#appender.sync();
   }
 
-  /** Sets the commit index. It is persisted later, in the fence that begins the next write. */
+  /** Sets the commit index. It is persisted later: in the next fence, or else in the synced mark. */
   setCommitIndex(index: number): void {
     this.#appender.setCommitIndex(index);
     const skipped = this.committedTopics.commit(index);

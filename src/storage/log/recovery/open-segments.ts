@@ -172,7 +172,7 @@ async function openClean(
   segment.defaultBytes ??= side.previousDefaultBytes;
   segment.useIndexes(indexes);
   options.state.restore(side.state);
-  const { commitIndex } = side;
+  const commitIndex = Math.max(side.commitIndex, mark.commitIndex);
   return {
     segment,
     control: controlOf(side),
