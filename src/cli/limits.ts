@@ -68,8 +68,6 @@ export const describeTransactionsTimeoutMs = 10_000;
 
 /** How long a command waits for information about delayed records, which only the leader has. */
 export const describeDelayedTimeoutMs = 10_000;
-/** After an erasure, how long the command waits for the list of groups that read the topic. */
-export const erasureReadersTimeoutMs = 10_000;
 /**
  * The maximum size of an input file for `proglog schema`, or of an external registry's response. It is large because an
  * export repeats a schema for each subject that uses it.

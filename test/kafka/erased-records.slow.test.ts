@@ -1,14 +1,15 @@
-/** What Kafka's consumers get of erased records, with and without `erased.records=skip`. */
+/** What Kafka's consumers get of erased records, by default and with `erased.records=empty`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { Reader, readRecordsBatch } from "@platformatic/kafka";
+import { Consumer, Reader, readRecordsBatch, stringDeserializers } from "@platformatic/kafka";
 import kafkajs from "kafkajs";
 import {
   BATCH_CRC_START,
   batchEndOffset,
   batchSizeAt,
   crc32c,
+  DEFAULT_TOPIC,
   isMarkerBatch,
   splitBatches,
 } from "../../src/base/index.ts";
@@ -19,29 +20,27 @@ import {
   CREATE_TOPICS,
   DESCRIBE_CONFIGS,
   FETCH,
-  OFFSET_COMMIT,
 } from "../../src/protocols/kafka/messages/index.ts";
 import { kafkaGapReadsMax } from "../../src/protocols/kafka/limits.ts";
 import { openBatch } from "../../src/storage/compression/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
-import { runCli, startServer } from "../support/server.ts";
+import { startServer } from "../support/server.ts";
 
 const { CompressionTypes, Kafka, logLevel } = kafkajs;
 const topic = "orders";
-const SKIP = { "erased.records": "skip" };
 const ISOLATION = { uncommitted: 0, committed: 1 };
 
-async function sceneOf(t: TestContext, settings: TopicSettings) {
+async function sceneOf(t: TestContext, settings: TopicSettings = {}, name = topic) {
   const agent = await startServer(t, { kafkaPort: "auto", kafkaGroupDelay: 0, fsync: "relaxed" });
   const address = agent.kafkaAddress ?? "";
   const operator = new ClusterClient(agent.rpcAddress);
   // The server closes a connection whose first request is late, so each use opens its own.
   const connect = (): Promise<KafkaClient> => KafkaClient.open(address);
   const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING });
-  await operator.ask("CreateTopic", { name: topic, partitions: 1, settings });
+  if (name !== DEFAULT_TOPIC) await operator.ask("CreateTopic", { name, partitions: 1, settings });
   const erase = async (...offsets: number[]): Promise<void> => {
     for (const from of offsets) {
-      await operator.ask("EraseRecords", { log: topic, from, to: from + 1 });
+      await operator.ask("EraseRecords", { log: name, from, to: from + 1 });
     }
   };
   /** Sends a batch with a record for each key. */
@@ -51,7 +50,7 @@ async function sceneOf(t: TestContext, settings: TopicSettings) {
     const transaction = commit ? await producer.transaction() : undefined;
     const messages = keys.split(" ").map((key) => ({ key, value: "v".repeat(bytes) }));
     const compression = gzip ? CompressionTypes.GZIP : CompressionTypes.None;
-    await (transaction ?? producer).send({ topic, messages, compression });
+    await (transaction ?? producer).send({ topic: name, messages, compression });
     await transaction?.commit();
     await producer.disconnect();
   };
@@ -61,7 +60,9 @@ async function sceneOf(t: TestContext, settings: TopicSettings) {
     const found: string[] = [];
     for (let next = from, end = Infinity; next < end;) {
       const fetchOffset = next;
-      const topics = [{ topic, partitions: [{ partition: 0, fetchOffset, partitionMaxBytes }] }];
+      const topics = [
+        { topic: name, partitions: [{ partition: 0, fetchOffset, partitionMaxBytes }] },
+      ];
       const { responses } = await client.ask(FETCH, 12, { isolationLevel, topics });
       const answer = responses[0]?.partitions[0] ?? assert.fail("no partition");
       end = answer.highWatermark;
@@ -87,7 +88,7 @@ async function sceneOf(t: TestContext, settings: TopicSettings) {
 }
 
 test("erased records are skipped in all kinds of batches, from every offset", async (t) => {
-  using scene = await sceneOf(t, SKIP);
+  using scene = await sceneOf(t);
   await scene.send("x a x b x");
   await scene.send("x c x", { gzip: true });
   await scene.send("x x");
@@ -107,7 +108,7 @@ test("erased records are skipped in all kinds of batches, from every offset", as
 });
 
 test("a batch that is large after decompression loses its erased records too", async (t) => {
-  using scene = await sceneOf(t, SKIP);
+  using scene = await sceneOf(t);
   await scene.send("a b c x d e f x", { gzip: true, bytes: 900_000 });
   await scene.erase(3, 7);
   const kept = ["0:a", "1:b", "2:c", "4:d", "5:e", "6:f"];
@@ -115,7 +116,7 @@ test("a batch that is large after decompression loses its erased records too", a
 });
 
 test("kafkajs reaches the end of a partition whose last records are erased", async (t) => {
-  using scene = await sceneOf(t, SKIP);
+  using scene = await sceneOf(t);
   await scene.send("a x b x x");
   await scene.erase(1, 3, 4);
   for (const readUncommitted of [false, true]) {
@@ -160,7 +161,7 @@ async function fetchBatches(
 }
 
 test("clients that deliver markers pass a trailing gap without a record at or after their position", async (t) => {
-  using scene = await sceneOf(t, SKIP);
+  using scene = await sceneOf(t);
   await scene.send("x a b");
   await scene.send("x x");
   await scene.erase(0, 3, 4);
@@ -179,7 +180,7 @@ test("clients that deliver markers pass a trailing gap without a record at or af
 });
 
 test("Fetch 4 resumes in a gap that is too long for one request", async (t) => {
-  using scene = await sceneOf(t, SKIP);
+  using scene = await sceneOf(t);
   const count = kafkaGapReadsMax + 4;
   for (let at = 0; at <= count; at++) await scene.send("x");
   await scene.operator.ask("EraseRecords", { log: topic, from: 0, to: count });
@@ -188,43 +189,59 @@ test("Fetch 4 resumes in a gap that is too long for one request", async (t) => {
   assert.deepEqual(await fetchBatches(client, 4, 0, 1), [`records ${count}, end ${count + 1}`]);
 });
 
-test("by default erased records are empty, and the command names the setting for Kafka groups", async (t) => {
-  using scene = await sceneOf(t, {});
-  const warnings = async (...words: string[]): Promise<string> => {
-    const args = ["cluster", "erase", ...words, "-t", topic, "--address", scene.agent.rpcAddress];
-    const { code, stderr } = await runCli(args);
-    assert.equal(code, 0, stderr);
-    return stderr;
-  };
-  await scene.send("a b c d e");
-  assert.doesNotMatch(await warnings("--key", "a"), /erased\.records/);
-  const topics = [{ name: topic, partitions: [{ partitionIndex: 0, committedOffset: 0 }] }];
-  using client = await scene.connect();
-  await client.ask(OFFSET_COMMIT, 8, { groupId: "billing", topics });
-  for (const words of [["--key", "b"], ["2"]]) {
-    assert.match(await warnings(...words), /billing.* topic set orders --set erased\.records=skip/);
-  }
-  const all = ["0:null", "1:null", "2:null", "3:d", "4:e"];
-  assert.deepEqual(await scene.read(0, ISOLATION.committed), all);
+for (const policy of ["delete", "compact,delete"]) {
+  test(`erased.records=empty delivers erased records, with cleanup.policy=${policy}`, async (t) => {
+    using scene = await sceneOf(t, { "cleanup.policy": policy });
+    await scene.send("a x b");
+    await scene.erase(1);
+    assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), ["0:a", "2:b"]);
 
-  await scene.operator.ask("SetTopic", { name: topic, partitions: 0, settings: SKIP });
-  assert.doesNotMatch(await warnings("--key", "d"), /erased\.records/);
-  assert.deepEqual(await scene.read(0, ISOLATION.committed), ["4:e"]);
+    const settings = { "cleanup.policy": policy, "erased.records": "empty" };
+    await scene.operator.ask("SetTopic", { name: topic, partitions: 0, settings });
+    assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), ["0:a", "1:null", "2:b"]);
+  });
+}
+
+test("the topic default skips erased records", async (t) => {
+  using scene = await sceneOf(t, {}, DEFAULT_TOPIC);
+  await scene.send("x a x");
+  await scene.send("x b x", { gzip: true });
+  await scene.send("x");
+  await scene.erase(0, 2, 3, 5, 6);
+  for (const isolation of Object.values(ISOLATION)) {
+    assert.deepEqual(await scene.read(0, isolation), ["1:a", "4:b"]);
+    assert.deepEqual(await scene.read(5, isolation, 1), []);
+  }
 });
 
-test("a compacted topic skips erased records, unless it sets erased.records=empty", async (t) => {
-  using scene = await sceneOf(t, { "cleanup.policy": "compact,delete" });
-  await scene.send("a x b");
-  await scene.erase(1);
-  assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), ["0:a", "2:b"]);
-
-  const settings = { "cleanup.policy": "compact", "erased.records": "empty" };
-  await scene.operator.ask("SetTopic", { name: topic, partitions: 0, settings });
-  assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), ["0:a", "1:null", "2:b"]);
+test("@platformatic/kafka reads past an erased key, and reaches later records", async (t) => {
+  using scene = await sceneOf(t);
+  await scene.send("a x");
+  await scene.send("x b x", { gzip: true });
+  await scene.send("x", { commit: true });
+  await scene.operator.ask("EraseKey", { log: topic, key: "x" });
+  const consumer = new Consumer({
+    clientId: "billing",
+    groupId: "billing",
+    bootstrapBrokers: [scene.agent.kafkaAddress ?? ""],
+    deserializers: stringDeserializers,
+  });
+  const keys: string[] = [];
+  try {
+    const stream = await consumer.consume({ topics: [topic], mode: "earliest", maxWaitTime: 50 });
+    for await (const { key } of stream) {
+      keys.push(key);
+      if (key === "b") await scene.send("c");
+      if (key === "c") break;
+    }
+  } finally {
+    await new Promise((resolve) => consumer.close(true, resolve));
+  }
+  assert.deepEqual(keys, ["a", "b", "c"]);
 });
 
 test("Kafka's tools set and see the setting, and an unknown value is rejected", async (t) => {
-  using scene = await sceneOf(t, {});
+  using scene = await sceneOf(t);
   const name = "erased.records";
   const topics = ["skip", "drop"].map((value) => ({
     name: value,

@@ -2,18 +2,15 @@
 import { Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64 } from "#api/codecs";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ERASED_RECORDS, ProglogError, skipsErased } from "#base";
-import { connectTo, wholeNumber } from "../client-options.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
+import { wholeNumber } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
-import * as limits from "../limits.ts";
 import { addPartitionOptions, findPartition } from "../one-partition.ts";
 import { subcommandsOf } from "../operator.ts";
 import type { OperatorContext } from "../operator.ts";
-import { notice } from "../output/notice.ts";
-import { counted, namesInWords, rangeInWords } from "../output/words.ts";
+import { counted, rangeInWords } from "../output/words.ts";
 import type { Run } from "../run.ts";
-import { findTopic } from "../topic-shape.ts";
 
 interface EraseOptions extends ClientOptions, PartitionsChoice {
   readonly key?: string;
@@ -79,7 +76,6 @@ async function eraseRange(
   for (const problem of incomplete) context.terminal.warn(problem);
   const line = `${topic}, partition ${partition}: the content of ${rangeInWords(from, to)} is erased`;
   context.print({ topic, partition, from, to, ...erased }, line);
-  await noticeOfKafkaGroups(context, options);
   if (context.json) return;
   if (mayRevive) {
     context.terminal.say(
@@ -114,34 +110,10 @@ async function eraseKey(
       `only the topic ${topic} was searched: specify another topic with --topic`,
     );
   }
-  if (records > 0) await noticeOfKafkaGroups(context, options);
   if (incomplete.length === 0) return;
   for (const problem of incomplete) context.terminal.warn(problem);
   throw new ProglogError(
     "UNAVAILABLE",
     "the erasure may be incomplete: fix the cause, and run the command again",
   );
-}
-
-/** Warns if Kafka groups read the topic, because some consumers crash on a record with a null key and value. */
-async function noticeOfKafkaGroups(context: OperatorContext, options: EraseOptions): Promise<void> {
-  const { topic = DEFAULT_TOPIC } = options;
-  // The topic `default` has no settings, so the advice does not apply.
-  if (topic === DEFAULT_TOPIC) return;
-  const timeout = AbortSignal.timeout(limits.erasureReadersTimeoutMs);
-  const signal = AbortSignal.any([context.signal, timeout]);
-  try {
-    const { readers } = await context.ask("ListReaders", { topics: [topic] }, { signal });
-    const groups = readers.filter(({ kind }) => kind === "kafka").map(({ group }) => group);
-    if (groups.length === 0) return;
-    await using client = connectTo(context, options);
-    if (skipsErased((await findTopic(client, topic, signal))?.settings)) return;
-    notice(
-      context,
-      `Kafka groups that read ${topic} (${namesInWords(groups)}) will receive erased records with a null key and value. To skip these records, run: proglog topic set ${topic} --set ${ERASED_RECORDS}=skip`,
-    );
-  } catch (error) {
-    // The erasure has succeeded, so ignore errors from an older server or a missing permission to list groups.
-    if (!signal.aborted && !(error instanceof ProglogError)) throw error;
-  }
 }

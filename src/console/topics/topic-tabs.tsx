@@ -7,8 +7,6 @@ import {
   DEFAULT_TOPIC,
   deferredUntilOf,
   EFFECTIVE_SETTINGS,
-  ERASED_RECORDS,
-  hasCompactPolicy,
   isCompactionSetting,
   type PartitionCompaction,
   partitionLabel,
@@ -147,9 +145,7 @@ function settingsOf(topic: TopicInfo): Setting[] {
     .filter(
       ([name]) => !isCompactionSetting(name) || topic.compaction !== undefined || name in settings,
     )
-    .map(([name, setting]): Setting => {
-      const skipsByDefault = name === ERASED_RECORDS && hasCompactPolicy(settings);
-      const fallback = skipsByDefault ? "skip" : setting.fallback;
+    .map(([name, { fallback }]): Setting => {
       const value = settings[name] ?? fallback;
       return { name, value, source: value === fallback ? "Default" : "Set" };
     });

@@ -190,7 +190,7 @@ export function resolverSettles(count: number): Scenario {
 }
 
 async function createTopics(client: Client, partitions: number): Promise<void> {
-  await client.createTopic("orders", { partitions, settings: { "erased.records": "skip" } });
+  await client.createTopic("orders", { partitions });
   await client.createTopic("copies");
 }
 
