@@ -102,7 +102,7 @@ describe("the command line", () => {
     const { error } = JSON.parse(json.stderr) as { error: { code: string; message: string } };
     assert.equal(error.code, "CONFIGURATION");
     assert.match(error.message, /--replicas 30/);
-    const high = await runCli(["dev", "--replicas", "3", "--rpc-port", "65520"]);
+    const high = await runCli(["dev", "--temporary", "--replicas", "3", "--rpc-port", "65520"]);
     assert.equal(high.code, 78);
     assert.match(high.stderr, /port 65520 is too high for --replicas.*dev-3 would need port 65540/);
   });

@@ -65,7 +65,7 @@ test("a second server with the same name exits with 78, and the first one contin
 
 test("a gossip port in use ends the start with exit code 69 and names --bind-addr", async (t) => {
   const one = await startServer(t);
-  const args = ["dev", "--bind-addr", one.gossipAddress];
+  const args = ["dev", "--temporary", "--bind-addr", one.gossipAddress];
   const { code, stderr } = await runCli(args, {
     env: FREE_PORTS,
   });

@@ -33,7 +33,7 @@ const OTHER_COMMANDS = "Other commands:";
 const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>> = {
   "Run a server:": {
     dev: {
-      description: "run a local development server with a temporary log",
+      description: "run a local development server with its data in ./proglog-data",
       load: () => import("./commands/dev.ts"),
     },
     agent: {

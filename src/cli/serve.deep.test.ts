@@ -212,7 +212,7 @@ describe("dev", () => {
   after(endRuns);
 
   test("--replicas 3 --secure starts one cluster that a client finds by one address", async () => {
-    const run = beginCli(["dev", "--replicas", "3", "--secure"], {
+    const run = beginCli(["dev", "--temporary", "--replicas", "3", "--secure"], {
       ...FREE_PORTS,
       PROGLOG_KAFKA_PORT: "auto",
     });
@@ -243,12 +243,15 @@ describe("dev", () => {
     };
     assert.doesNotMatch(await messagesWith("1"), /does not use/);
     assert.match(await messagesWith("3"), /data of a single server.*remove --replicas/);
-    assert.match(await messagesWith("1"), /data of a cluster.*set --replicas/);
+    assert.match(await messagesWith("1"), /data of a cluster.*set --replicas 3/);
   });
 
   test("--replicas 3 has no Kafka port if another program uses the first one", async (t) => {
     pretendTaken(t, 9092);
-    const run = beginCli(["dev", "--replicas", "3"], { ...FREE_PORTS, PROGLOG_KAFKA_PORT: "" });
+    const run = beginCli(["dev", "--temporary", "--replicas", "3"], {
+      ...FREE_PORTS,
+      PROGLOG_KAFKA_PORT: "",
+    });
     await run.says(/ready: 3 servers/);
     run.signal("SIGTERM");
     const { stderr } = await run.ended;
@@ -261,7 +264,7 @@ describe("dev", () => {
     const tools = await freePort();
     const external = await freePort();
     const kafka = await freePort();
-    const run = beginCli(["dev", "--replicas", "3"], {
+    const run = beginCli(["dev", "--temporary", "--replicas", "3"], {
       ...FREE_PORTS,
       PROGLOG_HEALTH_PORT: String(health),
       PROGLOG_SERF_RPC_ADDR: `127.0.0.1:${tools}`,
@@ -286,7 +289,7 @@ describe("dev", () => {
 
   test("prints the advertised address for Kafka clients", async () => {
     const flags = ["--kafka-port", "auto", "--advertise-kafka-addr", "localhost:19092"];
-    const run = beginCli(["dev", ...flags], FREE_PORTS);
+    const run = beginCli(["dev", "--temporary", ...flags], FREE_PORTS);
     for (const line of [/Kafka clients connect to (\S+)/, /kcat -b (\S+)/]) {
       assert.equal((await run.says(line))[1], "localhost:19092");
     }
@@ -294,14 +297,15 @@ describe("dev", () => {
     await run.ended;
   });
 
-  test("deletes its temporary directory at the end", async () => {
-    const run = beginCli(["dev"], FREE_PORTS);
+  test("--temporary deletes its directory at the end, and ignores a configured one", async (t) => {
+    const configured = makeFolder(t);
+    const run = beginCli(["dev", "--temporary"], { ...FREE_PORTS, PROGLOG_DATA_DIR: configured });
     const { http, dataDir } = await serverOf(run);
     assert.ok(dataDir.startsWith(join(tmpdir(), "proglog-dev-")) && existsSync(dataDir));
     assert.equal((await fetch(`http://${http}/readyz`)).status, 200);
     run.signal("SIGINT");
     assert.equal((await run.ended).code, 0);
-    assert.equal(existsSync(dataDir), false);
+    assert.deepEqual([existsSync(dataDir), existsSync(configured)], [false, true]);
   });
 
   test("keeps the directory in --data-dir, and leaves no temporary one after a failed start", async (t) => {
@@ -314,7 +318,7 @@ describe("dev", () => {
     const port = createServer().listen(0, "127.0.0.1");
     await once(port, "listening");
     const taken = String((port.address() as AddressInfo).port);
-    const failed = await runCli(["dev", "--rpc-port", taken], { env: FREE_PORTS });
+    const failed = await runCli(["dev", "--temporary", "--rpc-port", taken], { env: FREE_PORTS });
     assert.equal(failed.code, 69);
     const [, thrownAway = ""] = /the data in (\/.*proglog-dev-\w+) will/.exec(failed.stderr) ?? [];
     assert.notEqual(thrownAway, "");

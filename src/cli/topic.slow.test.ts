@@ -151,7 +151,7 @@ test("a retention of 0 is explained, and unlimited removes a limit without a war
 });
 
 test("the server warns of its own retention of 0, and logs the settings that an operator gives a topic", async () => {
-  const run = beginCli(["dev", "--retention-ms", "0"], FREE_PORTS);
+  const run = beginCli(["dev", "--temporary", "--retention-ms", "0"], FREE_PORTS);
   const [, address = ""] = await run.says(/ready: .*grpc (\S+),/);
   await cli(address, ["topic", "create", "orders", "--retention", "1s"]);
   await run.says(

@@ -106,15 +106,21 @@ test("the packed file", async (t) => {
     await run(cwd, [NODE, "test-servers.mjs"]);
   });
 
-  await t.test("runs dev with three servers, and deletes their data at the end", async (t) => {
-    const env = FREE_PORT_VARIABLES;
-    const dev = await startProgram(t, NODE, [MAIN, "dev", "--replicas", "3"], { cwd, env });
-    runProgram(NODE, [MAIN, "smoke", "--address", dev.grpc], { cwd });
-    const [, data = "none"] = /the data in (.+) will be deleted/.exec(dev.stderr()) ?? [];
-    assert.ok(existsSync(data), dev.stderr());
-    assert.equal(await dev.end("SIGINT"), 0, dev.stderr());
-    assert.ok(!existsSync(data));
-  });
+  await t.test(
+    "runs dev --temporary with three servers, and deletes their data at the end",
+    async (t) => {
+      const env = FREE_PORT_VARIABLES;
+      const dev = await startProgram(t, NODE, [MAIN, "dev", "--temporary", "--replicas", "3"], {
+        cwd,
+        env,
+      });
+      runProgram(NODE, [MAIN, "smoke", "--address", dev.grpc], { cwd });
+      const [, data = "none"] = /the data in (.+) will be deleted/.exec(dev.stderr()) ?? [];
+      assert.ok(existsSync(data), dev.stderr());
+      assert.equal(await dev.end("SIGINT"), 0, dev.stderr());
+      assert.ok(!existsSync(data));
+    },
+  );
 
   await t.test("has TLS, permissions, metrics and traces", (t) =>
     useLibraries(t, cwd, { launcher: [NODE] }),

@@ -221,7 +221,7 @@ describe("dev --secure", () => {
   });
 
   test("a client with the printed variables is root, and one without a certificate is rejected", async () => {
-    const run = beginCli(["dev", "--secure", "--http-port", "0"], FREE_PORTS);
+    const run = beginCli(["dev", "--temporary", "--secure", "--http-port", "0"], FREE_PORTS);
     const env = await rootEnvironmentOf(run);
     const [, address = ""] = await run.says(/grpc (\S+),/);
     await run.says(/try: curl -X POST --cacert .+ --cert .+ --key .+ https:/);

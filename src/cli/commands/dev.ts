@@ -1,14 +1,14 @@
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
+import { Option } from "commander";
 import type { Command } from "commander";
 import { misconfigured } from "#base";
 import { folderRemovalRetries } from "../../base/limits.ts";
 import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
-import { notice } from "../output/notice.ts";
+import { checkStoredServers, DEV_DATA_DIR, inDevDataDir } from "../dev-data.ts";
 import type { Context, Run } from "../run.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
 import { serve, untilSignal } from "../serve.ts";
@@ -17,9 +17,11 @@ import * as limits from "../limits.ts";
 interface DevOptions extends ServerOptions {
   readonly replicas: string;
   readonly secure?: boolean;
+  readonly temporary?: boolean;
 }
 
 const DEFAULTS = {
+  dataDir: DEV_DATA_DIR,
   httpPort: 8080,
   console: true,
   kafkaPort: "if-free",
@@ -40,11 +42,14 @@ export function define(command: Command, run: Run): void {
     .option(
       "--secure",
       "create certificates and an ACL, with one client that has all permissions (root) and one that has none",
+    )
+    .addOption(
+      new Option(
+        "--temporary",
+        "use a new temporary data directory, and delete it on exit",
+      ).conflicts("dataDir"),
     );
-  addAgentOptions(command, ["dataDir", "rpcPort", "httpPort", "kafkaPort", "logLevel"], {
-    ...DEFAULTS,
-    dataDir: "a temporary directory, deleted on exit",
-  });
+  addAgentOptions(command, ["dataDir", "rpcPort", "httpPort", "kafkaPort", "logLevel"], DEFAULTS);
   command
     .option("--json", "print messages and log events as JSON lines")
     .action((options: DevOptions) =>
@@ -59,21 +64,18 @@ export function define(command: Command, run: Run): void {
                   Array.from({ length: count }, (_, at) => devName(at)),
                 )
               : undefined;
-          const config = await configOf(context, options, {
-            dataDir: throwAway,
-            ...DEFAULTS,
-            ...security?.settings,
-          });
-          if (config.dataDir === throwAway) {
-            context.terminal.say(
-              `the data in ${throwAway} will be deleted on exit; to keep it, set --data-dir`,
-            );
+          const chosen = options.temporary === true ? { ...options, dataDir: throwAway } : options;
+          const config = await configOf(context, chosen, { ...DEFAULTS, ...security?.settings });
+          if (options.temporary === true) {
+            context.terminal.say(`the data in ${throwAway} will be deleted on exit`);
           }
-          warnOfUnusedData(context, config.dataDir, count);
-          await untilSignal(context, () =>
+          checkStoredServers(context, config.dataDir, count);
+          const serveAll = (): Promise<void> =>
             count === 1
               ? serve(context, config, security)
-              : serveCluster(context, config, count, security),
+              : serveCluster(context, config, count, security);
+          await untilSignal(context, () =>
+            config.dataDir === DEV_DATA_DIR ? inDevDataDir(serveAll) : serveAll(),
           );
         } finally {
           const whole = { recursive: true, force: true, maxRetries: folderRemovalRetries };
@@ -82,21 +84,6 @@ export function define(command: Command, run: Run): void {
         }
       }),
     );
-}
-
-/**
- * Warns if the directory has data that this run will ignore. That happens after switching between a single server,
- * which uses the directory itself, and a cluster, whose servers each use a subdirectory.
- */
-function warnOfUnusedData(context: Context, dataDir: string, count: number): void {
-  const unused = count === 1 ? path.join(dataDir, devName(0)) : dataDir;
-  if (!existsSync(path.join(unused, "meta.json"))) return;
-  const owner = count === 1 ? "a cluster" : "a single server";
-  const remedy = count === 1 ? "set --replicas to the size of that cluster" : "remove --replicas";
-  notice(
-    context,
-    `${dataDir} contains the data of ${owner}, which this run does not use; to use it, ${remedy}`,
-  );
 }
 
 function countOf(replicas: string): number {

@@ -47,9 +47,9 @@ test("other builds of Node", needsLinux, async (t) => {
     });
 
     // Only here: a program for Windows cannot send Ctrl-C with Node, but Wine turns SIGINT into it.
-    await t.test("ends dev at Ctrl-C, and deletes its data", async () => {
+    await t.test("ends dev --temporary at Ctrl-C, and deletes its data", async () => {
       const main = windowsPath(join(project, "node_modules/proglog/dist/cli/main.js"));
-      const dev = await wine.node([main, "dev"], FREE_PORT_VARIABLES);
+      const dev = await wine.node([main, "dev", "--temporary"], FREE_PORT_VARIABLES);
       await until(() => dev.output().includes(" ready: "), dev.output);
       const [, data = "none"] = /the data in (.+) will be deleted/.exec(dev.output()) ?? [];
       assert.ok(existsSync(wine.onDriveC(data)), dev.output());
