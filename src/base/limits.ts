@@ -373,7 +373,7 @@ export const folderRemovalRetries = 5;
 export const consumerCloseMs = 25_000;
 /**
  * If handlers are still running after `consumerCloseMs`, `close` aborts them and waits `consumerAbortMs` for them to
- * stop. It then waits `consumerReleaseMs` for their records to be returned to the group.
+ * stop. It then waits `consumerReleaseMs` for the server to confirm the last extension of their leases.
  */
 export const consumerAbortMs = 500;
 export const consumerReleaseMs = 2_000;

@@ -16,6 +16,13 @@ export const TEST_SEAM: unique symbol = Symbol("the seam of a test server");
 
 const SERVERS = Symbol.for("proglog.testServers.1");
 
+/** The time for which a handler keeps its leases after its `timeoutMs`. */
+export interface LinkedOverrun {
+  readonly durationMs: number;
+  /** Fails the attempt now, as if `durationMs` had passed. */
+  end(): void;
+}
+
 /** The interface through which a test server inspects and controls a running worker. */
 export interface LinkedWorker {
   readonly topic: string;
@@ -33,6 +40,8 @@ export interface LinkedWorker {
   readonly isOfQueue?: boolean;
   /** Whether the worker has handler results that the server has not acknowledged yet. */
   hasResults?(): boolean;
+  /** The leases whose handlers have timed out and are still running. */
+  overruns?(): (readonly [lease: string, overrun: LinkedOverrun])[];
   /**
    * Makes the worker drop its requests and leases, and send nothing until `resume`. Returns a function that tells
    * whether the aborted handlers have all returned.

@@ -5,6 +5,7 @@ import type { Failures, FailuresOptions } from "./failures.ts";
 import { kafkaBacklog, stableKafkaGroups } from "./kafka/backlog.ts";
 import * as limits from "./limits.ts";
 import type { ServerLink } from "./link.ts";
+import { Overruns } from "./overruns.ts";
 import { listed, Patience, type Pending } from "./patience.ts";
 import type { Controls, Replicas, Running } from "./replicas.ts";
 import { SelfScheduling } from "./self-scheduling.ts";
@@ -45,6 +46,7 @@ export class Waits {
   readonly #link: ServerLink;
   readonly #failures: Failures;
   readonly #tables: TableSyncs;
+  readonly #overruns: Overruns;
   readonly #options: WaitsOptions;
   readonly #closing: AbortSignal;
   /** The ids of handlers that an earlier `advance` gave up waiting for. Later calls do not wait for them again. */
@@ -62,6 +64,7 @@ export class Waits {
     this.#link = link;
     this.#failures = failures;
     this.#tables = new TableSyncs(link.tables, () => replicas.wake());
+    this.#overruns = new Overruns(link.workers, () => replicas.clock.now());
     this.#options = options;
     this.#closing = closing;
   }
@@ -229,8 +232,9 @@ export class Waits {
       this.#failures.check();
       const isLate = foregroundClock.monotonic() >= endMs;
       const { leader, kafka } = this.#replicas;
+      const overruns = this.#overruns.update((endMs - foregroundClock.monotonic()) / 2);
       const activity = leader?.consumers.activity([...this.#workers].filter(isUnpaused));
-      const unfinished = [...this.#unfinished(activity, wait)];
+      const unfinished = [...this.#unfinished(activity, wait, overruns.hung)];
       const others = wait.patience.awaited(
         leader === undefined ? [] : this.#pending(leader),
         endMs,
@@ -242,7 +246,7 @@ export class Waits {
       ) {
         if (isConfirming || isLate || !kafka.isUsed) {
           kafka.fetches.forgetRefetches();
-          return { leader, nextAtMs: nextAtMsOf(activity) };
+          return { leader, nextAtMs: Math.min(nextAtMsOf(activity), overruns.nextAtMs) };
         }
         // Let the event loop read the sockets, and check once more. A finished handler may have sent records without
         // awaiting the response, and the server may not have read that request yet.
@@ -281,7 +285,11 @@ export class Waits {
    * Yields one function per piece of unfinished work. The function builds a description, which is deferred because only
    * error messages need it.
    */
-  *#unfinished(activity: Activity | undefined, wait: Wait): Generator<() => string, void> {
+  *#unfinished(
+    activity: Activity | undefined,
+    wait: Wait,
+    hung: ReadonlySet<string>,
+  ): Generator<() => string, void> {
     if (activity === undefined) {
       yield () => "no leader has loaded the consumer state yet";
       return;
@@ -289,7 +297,7 @@ export class Waits {
     const { clock } = this.#replicas;
     const nowMs = clock.now();
     const isFrozen = clock.isManual || wait.call === "advance()";
-    const spared = wait.spared(activity);
+    const spared = new Set([...wait.spared(activity), ...hung]);
     for (const { running } of activity.groups) {
       for (const { id, text } of running) if (!spared.has(id)) yield () => text;
     }

@@ -34,6 +34,7 @@ import type {
 } from "./consumer-types.ts";
 import { checkNames, checkWhole, mustBe } from "./options.ts";
 import { type OutputCodec, outputCodecs } from "./output-codecs.ts";
+import type { Overrun } from "./overrun.ts";
 import type { HandlerSpan, WorkerPorts } from "./ports.ts";
 import { describeRecord } from "./problems.ts";
 
@@ -71,8 +72,10 @@ export class Handling {
   /** Each resolves once an asynchronous codec has filled in the value of an output. */
   encodings: Promise<void>[] | undefined;
   hasReturned = false;
-  /** True once the record's outcome is final. A timeout sets this flag while the handler is still running. */
+  /** True once the record's outcome is final. The handler may still be running. */
   isDecided = false;
+  /** Set once the handler has timed out, or `close` has abandoned it. */
+  overrun: Overrun | undefined;
   cancelTimeLimit: (() => void) | undefined;
   isReportedAsSlow = false;
   readonly lease: Lease;

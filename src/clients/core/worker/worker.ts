@@ -20,7 +20,9 @@ import { describeError, describeOrigin } from "./error-text.ts";
 import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { JobProgress } from "./job-progress.ts";
+import { LateReleases } from "./late-releases.ts";
 import { ATTEMPTS_MAX } from "./options.ts";
+import { Overrun } from "./overrun.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
 import { Retries } from "./retry-rules.ts";
@@ -54,6 +56,7 @@ export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
  * - The worker holds at most one lease or batch per handler slot.
  * - No handler starts after the deadline of its record's lease.
  * - No record is reported as done before its handler has returned.
+ * - A running handler keeps its leases. After a timeout, it keeps them for at most one more lease duration.
  * - Each call of the application's code starts in its own copy of the async context in which the worker was created.
  */
 export class Worker {
@@ -142,8 +145,9 @@ export class Worker {
         failure = { thrown };
       }
       for (const each of call) each.hasReturned = true;
+      for (const each of call) each.overrun?.end();
       if (call[0].isDecided) return;
-      this.#callEnded(batch, call, failure);
+      this.#callEnded(batch, call, failure, call[0].isInterrupted);
       this.#advance();
     });
     this.#handle = bindContext(handle);
@@ -202,6 +206,8 @@ export class Worker {
       isOfQueue: this.#options.rules !== undefined,
       lacksOnError: !this.#problems.hasListener,
       hasResults: () => this.#exchange.hasResults,
+      overruns: () =>
+        this.#running().flatMap(({ lease, overrun }) => (overrun ? [[lease.lease, overrun]] : [])),
       suspend: () => this.#suspend(isLoop),
       resume: () => this.#exchange.resume(),
     };
@@ -381,10 +387,19 @@ export class Worker {
       const error = overdue(timeoutMs);
       const { message } = error;
       const { record } = handling;
-      this.#leave(held, handling, message);
-      this.#giveUpFailed(held, "fail", record, error, message);
+      handling.overrun = this.#overrun(() => {
+        this.#leave(held, handling, message);
+        this.#giveUpFailed(held, "fail", record, error, message);
+      });
       this.#abort(handling, error);
-      this.#problems.reportRecordError(error, record, () => this.#describeFailure(record, message));
+      this.#reportFailure(record, error, message);
+    });
+  }
+
+  /** Postpones `fail` until the handler that has timed out returns. Until then, it keeps its leases and its slot. */
+  #overrun(fail: () => void): Overrun {
+    return new Overrun(this.#ports.clock, this.#options.settings.leaseMs, () => {
+      fail();
       this.#advance();
     });
   }
@@ -406,9 +421,14 @@ export class Worker {
     if (timeoutMs !== undefined) {
       call[0].cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
         const thrown = overdue(timeoutMs);
-        this.#callEnded(batch, call, { thrown });
+        const { isInterrupted, record } = call[0];
+        const overrun = this.#overrun(() =>
+          this.#callEnded(batch, call, { thrown }, isInterrupted),
+        );
+        for (const each of call) each.overrun = overrun;
         this.#abort(call[0], thrown);
-        this.#advance();
+        if (call.length === 1 && !isInterrupted)
+          this.#reportFailure(record, thrown, thrown.message);
       });
     }
     void this.#handleBatch(batch, call);
@@ -417,16 +437,21 @@ export class Worker {
   /**
    * Processes the outcome of a batch handler call. If a call with several records fails, it is split and retried
    * without counting an attempt. If a call with a single record fails, the attempt counts and the record's lease ends,
-   * so later records with the same key are not handled.
+   * so later records with the same key are not handled. `isInterrupted` is false if only `timeoutMs` aborted the call.
    */
-  #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
+  #callEnded(
+    batch: Batch,
+    call: BatchCall,
+    failure: Batch["unexplained"],
+    isInterrupted: boolean,
+  ): void {
     const [first] = call;
     const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
     // Do not treat an aborted call as a success. All records of a call share one abort signal, so the handler may have
     // returned early and skipped records whose leases are still valid.
     const isAborted =
       this.#interruption !== undefined ||
-      (first.isInterrupted && (failure !== undefined || call.length > 1));
+      (isInterrupted && (failure !== undefined || call.length > 1));
     if (call.length === 1 && (failure ?? first.verdict) !== undefined) {
       batch.unexplained = undefined;
     }
@@ -476,6 +501,7 @@ export class Worker {
    */
   #handlerEnded(held: HeldLease, handling: Handling): boolean {
     handling.hasReturned = true;
+    handling.overrun?.end();
     if (handling.isDecided) return false;
     if (this.#interruption === undefined) return true;
     // Release the record even if the aborted handler returned normally: it may have stopped halfway.
@@ -548,9 +574,13 @@ export class Worker {
     this.#leave(held, handling, error);
     const origin = describeOrigin(thrown, limits.errorFramesMax);
     this.#giveUpFailed(held, "fail", record, thrown, error + origin);
-    this.#problems.reportRecordError(thrown, record, () =>
-      this.#describeFailure(record, error + describeOrigin(thrown, 1)),
-    );
+    // A timeout was reported when it happened.
+    if (handling.overrun !== undefined) return;
+    this.#reportFailure(record, thrown, error + describeOrigin(thrown, 1));
+  }
+
+  #reportFailure(record: Delivery, thrown: unknown, error: string): void {
+    this.#problems.reportRecordError(thrown, record, () => this.#describeFailure(record, error));
   }
 
   #describeFailure(record: Delivery, error: string): string {
@@ -574,6 +604,7 @@ export class Worker {
   #leave(held: HeldLease, handling: Handling, failure: string | undefined): void {
     handling.isDecided = true;
     handling.cancelTimeLimit?.();
+    handling.overrun?.cancel();
     held.handling = undefined;
     handling.span?.end(failure);
   }
@@ -779,21 +810,32 @@ export class Worker {
   }
 
   /**
-   * Gives up on handlers that are still running after being aborted, and releases their leases. If the leases were left
-   * to expire, the records could end up as dead letters. Redelivery is delayed by one lease duration, so that this
-   * process can exit first.
+   * Gives up on handlers that are still running after being aborted. Each lease gets a last extension, because this
+   * process may be about to exit. The server does not count the end of such a lease as a crash, so repeated shutdowns
+   * cause no dead letters.
    */
   #abandon(reason: string): void {
-    this.#cancelTimeout = this.#ports.clock.after(limits.consumerReleaseMs, () => this.#end());
+    const { clock } = this.#ports;
+    this.#cancelTimeout = clock.after(limits.consumerReleaseMs, () => this.#end());
+    const releases = new LateReleases(this.#ports, this.#exchange, this.ended);
     for (const held of this.#held.values()) {
-      if (held.handling !== undefined) this.#leave(held, held.handling, reason);
-      this.#giveUp(held, "release", this.#options.settings.leaseMs);
+      const { handling } = held;
+      if (handling === undefined) {
+        this.#giveUp(held, "release");
+        continue;
+      }
+      const delayMs = handling.overrun?.remainingMs ?? this.#options.settings.leaseMs;
+      this.#leave(held, handling, reason);
+      this.#giveUp(held, "extend", delayMs);
+      if (!held.isLost)
+        handling.overrun = new Overrun(clock, delayMs, () => releases.release(held));
     }
     this.#advance();
   }
 
   #end(): void {
     this.#state = "ended";
+    for (const { overrun } of this.#running()) overrun?.cancel();
     this.#held.clear();
     this.#ready.clear();
     for (const keeper of this.#keepers) keeper.close();

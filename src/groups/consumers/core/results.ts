@@ -66,6 +66,7 @@ export function applyResult(
     releaseIdsBelow(lane, offset);
     if (blocksIds(lane)) return abortHandler(lane);
     extendLease(lane, lease);
+    if (result.delayMs !== undefined) abandon(lane, lease, result.delayMs);
     if (result.progress) setProgress(lane, result.progressOffset ?? offset, result.progress);
   } else if (outcome === "done" && !isUnfinished) {
     continueAfter(lane, lease, offset);
@@ -108,11 +109,12 @@ export function deferResult(group: Group, { lease: text, offset }: WorkResult): 
   return lane;
 }
 
-/** Restarts the timer of a lease at `fromMs`, unless the lease has ended. */
+/** Restarts the timer of a lease at `fromMs`, unless the lease has ended or was abandoned. */
 export function restartLease(group: Group, text: string, fromMs: number): void {
   const token = readToken(group, text);
   const lane = token?.source.lanes.get(token.key);
   if (lane?.lease === undefined || lane.lease.serial !== token?.serial) return;
+  if (lane.lease.abandonedUntilMs !== undefined) return;
   group.context.timers.set(lane, fromMs + lane.lease.grant.leaseMs);
 }
 
@@ -121,6 +123,14 @@ function abortHandler(lane: Lane): Verdict {
   const { timers, nowMs } = lane.source.group.context;
   timers.set(lane, nowMs + limits.abortGraceMs);
   return ENDED;
+}
+
+/** Applies a last extension. Unlike a release with a delay, it keeps the job active, so its key and id stay taken. */
+function abandon(lane: Lane, lease: LaneLease, delayMs: number): void {
+  const { context } = lane.source.group;
+  const waitMs = Math.min(delayMs, lease.grant.leaseMs);
+  lease.abandonedUntilMs = context.wallMs + waitMs;
+  context.timers.set(lane, context.endOfWait(waitMs));
 }
 
 function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
@@ -171,7 +181,7 @@ function applyLate(
 
 function giveBack(
   lane: Lane,
-  { outcome, delayMs, error = "" }: WorkResult,
+  { outcome, delayMs, error = "" }: Pick<WorkResult, "outcome" | "delayMs" | "error">,
   policy: RetryPolicy,
   outputsError: string | undefined,
 ): void {
@@ -198,11 +208,13 @@ function giveBack(
  * Ends a lease that has timed out. This does not count as a failed attempt for the leased record, because a different
  * record may have crashed the worker's process.
  */
-export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
+export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: LaneLease): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   endLease(lane);
-  if (lane.from < to) {
+  if (lane.from < to && abandonedUntilMs !== undefined) {
+    giveBack(lane, { outcome: "release", delayMs: 0 }, DEFAULT_POLICY, undefined);
+  } else if (lane.from < to) {
     changes.reportOf(group).expired += 1;
     lane.expiries += 1;
     if (lane.expiries >= limits.expiriesBeforeProbe) lane.suspectTo = Math.max(lane.suspectTo, to);

@@ -6,6 +6,7 @@ import {
   hasPrioritizedLanes,
   hasReservedLane,
   hasReadTo,
+  tokenOf,
   waitsForAttempt,
 } from "#groups/consumers/core";
 import type { Group, RedriveMark, Source } from "#groups/consumers/core";
@@ -20,7 +21,7 @@ export interface GroupName {
 }
 
 export interface RunningHandler {
-  /** Identifies the lease, and is stable across leader changes. */
+  /** The lease's token, which is stable across leader changes. */
   readonly id: string;
   readonly text: string;
 }
@@ -81,9 +82,16 @@ export function activityOf(
  * worker list alone is not enough, because a worker stays on it long after it has exited.
  */
 function hasWorkers(groups: ActiveGroups, group: Group): boolean {
-  if (group.leaseCount > 0 || groups.pollCountOf(group) > 0) return true;
+  if (groups.pollCountOf(group) > 0 || (group.leaseCount > 0 && hasRunningLease(group)))
+    return true;
   const sinceMs = groups.deps.clock.monotonic() - limits.heldPollKnownMs;
   return [...(groups.peek(group)?.workers.values() ?? [])].some((atMs) => atMs > sinceMs);
+}
+
+function hasRunningLease({ sources }: Group): boolean {
+  return sources.some(({ lanes }) =>
+    [...lanes.values()].some(({ lease }) => lease && lease.abandonedUntilMs === undefined),
+  );
 }
 
 function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
@@ -97,9 +105,13 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
         retryAtMs = Math.min(retryAtMs, lane.notBeforeMs);
       }
       if (lease === undefined) continue;
+      if (lease.abandonedUntilMs !== undefined) {
+        retryAtMs = Math.min(retryAtMs, lease.abandonedUntilMs);
+        continue;
+      }
       const record = `offset ${lane.from} of partition ${Math.max(0, source.partition)} of "${topicOf(source)}"`;
       running.push({
-        id: `${group.id} ${source.partition} ${lease.from} ${lease.serial}`,
+        id: tokenOf(lane, lease),
         text: `a handler of the group "${group.name}" is processing ${record}`,
       });
     }
