@@ -114,3 +114,12 @@ test("an output with its job's own id fails a test, unless it goes to another to
   await jobs.produce({ value: "jobs" }, { jobId: "b" });
   await assert.rejects(server.idle(), /the job "b" .* duplicate.* postpone/);
 });
+
+test("work() rejects a start position instead of running the jobs before it", async () => {
+  await using server = await startTestServer();
+  const queue = await server.client().queue("mail");
+  assert.throws(() => queue.work(() => undefined, { from: "end" } as never), {
+    code: "INVALID_ARGUMENT",
+    message: /cannot skip jobs with "from"/,
+  });
+});

@@ -85,14 +85,11 @@ describe("failOnError with Kafka consumers", () => {
     assert.deepEqual(await app.server.records("orders"), []);
   });
 
-  test("with strict alone, a crash only warns", async (t) => {
+  test("strict alone rejects after a crash", async () => {
     await using app = await start();
     await app.consume("billing", "orders", parse);
-    const warnings: string[] = [];
-    t.mock.method(process, "emitWarning", (text: string) => void warnings.push(text));
     await app.send("orders", "{");
-    await app.server.idle(PATIENT);
-    assert.match(warnings.join("\n"), /"billing" left the group.*failOnError/);
+    await assert.rejects(app.server.idle(PATIENT), failure("left the group", 0));
   });
 
   test("a handler may fail twice for a record, but not keep failing", async () => {

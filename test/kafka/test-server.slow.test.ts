@@ -70,16 +70,13 @@ describe("a test server with Kafka consumers", () => {
     await app.server.idle(PATIENT);
   });
 
-  test("without strict, advance() gives up on a stalled group, and warns once", async (t) => {
+  test("idle() and advance() reject for a stalled group, even without strict", async () => {
     await using app = await start({ strict: false });
     await app.consume("slow", "orders", () => app.gate.promise);
     await app.send("orders", "a");
-    const { mock } = t.mock.method(process, "emitWarning", () => undefined);
-    await app.server.advance(DAY_MS, { timeoutMs: Infinity });
-    const warnings = mock.calls.filter((call) =>
-      /"slow".*strict: true/.test(String(call.arguments[0])),
-    );
-    assert.equal(warnings.length, 1);
+    const stalled = { code: "DEADLINE_EXCEEDED", message: /"slow"/ };
+    await assert.rejects(app.server.idle(SHORT), stalled);
+    await assert.rejects(app.server.advance(DAY_MS, SHORT), stalled);
   });
 
   test("idle() ends beside a producer that never pauses", async () => {

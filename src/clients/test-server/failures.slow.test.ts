@@ -101,14 +101,13 @@ describe("failOnError with workers", () => {
     });
   }
 
-  test("strict alone only warns", async (t) => {
+  test("strict alone rejects for a missing topic, and only logs a handler's error", async (t) => {
     const { server, client, jobs, warnings } = await start(t, { strict: true });
     void jobs.consumer("g", { attempts: 1 }).run(fail);
-    void client.topic("josb").consumer("g").run(fail);
     await server.idle();
-    assert.deepEqual(await server.records("mials"), []);
-    for (const text of [/the bug/, /"josb".*failOnError/, /"mials".*failOnError/]) {
-      assert.match(warnings.join("\n"), text);
-    }
+    assert.match(warnings.join("\n"), /the bug/);
+    await assert.rejects(server.records("mials"), { code: "UNKNOWN_LOG", message: /"mials"/ });
+    void client.topic("josb").consumer("g").run(fail);
+    await assert.rejects(server.idle(), { code: "UNKNOWN_LOG", message: /"josb"/ });
   });
 });

@@ -1,10 +1,6 @@
-/**
- * Decides how an application failure affects a wait (`idle`, `advance` or `records`). With `failOnError` the wait
- * rejects, and with `strict` alone it warns.
- */
-import { NOT_RETRYABLE, printable, ProglogError } from "#base";
+/** Decides which failures of the application make a wait (`idle`, `advance` or `records`) reject. */
+import { NOT_RETRYABLE, ProglogError } from "#base";
 import type { Crash } from "./kafka/crashes.ts";
-import { remember } from "./kafka/recent.ts";
 import type { ServerLink } from "./link.ts";
 import type { Pending } from "./patience.ts";
 import type { Replicas } from "./replicas.ts";
@@ -29,7 +25,6 @@ export class Failures {
   readonly #replicas: Replicas;
   readonly #link: ServerLink;
   readonly #options: FailuresOptions;
-  readonly #warned = new Map<string, true>();
   /** The workers and Kafka groups whose failures have been thrown to the test since the last `clear` or `reset`. */
   readonly #reported = new Set<string>();
   #hasTimedOut = false;
@@ -85,13 +80,7 @@ export class Failures {
   }
 
   report(error: Error): void {
-    if (this.#options.failOnError) throw error;
-    if (!this.#options.strict || this.#warned.has(error.message)) return;
-    remember(this.#warned, error.message, true);
-    process.emitWarning(
-      `${printable(error.message)}. To fail the test, use startTestServer({ failOnError: true })`,
-      "ProglogWarning",
-    );
+    if (this.#options.strict) throw error;
   }
 
   /**
@@ -101,11 +90,7 @@ export class Failures {
   *pending(): Generator<Pending, void> {
     const { strict, failOnError } = this.#options;
     if (!strict) return;
-    for (const departure of this.#replicas.kafka.crashes.undecided()) {
-      // Without `failOnError`, a crash only causes a warning. So yield an `Expected` item, which delays the wait but
-      // cannot make it fail with a timeout.
-      yield failOnError ? departure : { untilMs: Infinity };
-    }
+    yield* this.#replicas.kafka.crashes.undecided();
     if (!failOnError) return;
     // Wait for workers that are still sending their handlers' results. The server may reject the records that a handler
     // produced, and the worker only learns of that failure from the response.
@@ -142,11 +127,7 @@ export class Failures {
     const { leader, kafka } = this.#replicas;
     const crashes =
       strict && leader !== undefined ? this.#failuresOf(kafka.crashes.take(leader)) : [];
-    if (!failOnError) {
-      // Report only Kafka crashes, because workers emit their own warnings.
-      for (const { error } of crashes) this.report(error);
-      return [];
-    }
+    if (!failOnError) return crashes;
     const { unhandled } = this.#link;
     const errors = Array.from(unhandled, ([worker, error]) => ({ sources: [worker], error }));
     unhandled.clear();

@@ -71,7 +71,7 @@ export class Waits {
 
   async idle(request: WaitRequest): Promise<void> {
     await this.#begin();
-    const patience = new Patience("idle()", this.#options.strict);
+    const patience = new Patience({ givesUp: false });
     await this.#rest({ call: "idle()", ...request, patience, spared: () => NONE });
     this.#failures.checkStarved();
     await this.#replicas.caughtUp();
@@ -96,7 +96,7 @@ export class Waits {
         call: "advance()",
         timeoutMs,
         groups,
-        patience: new Patience("advance()", strict),
+        patience: new Patience({ givesUp: false }),
         selfScheduling,
         spared: strict ? () => NONE : this.#sparing(timeoutMs),
       };
@@ -168,12 +168,9 @@ export class Waits {
     this.#replicas.kafka.fetches.renew();
   }
 
-  /**
-   * Waits until `find` reports no pending work, or that work stalls. Stalled work causes no error even in strict mode,
-   * because a handler that hangs in one test must not fail the next test.
-   */
+  /** Waits until `find` reports no pending work, or that work stalls. */
   async #drain(find: (leader: Running) => Pending[]): Promise<void> {
-    const patience = new Patience("clear()", false);
+    const patience = new Patience({ givesUp: true });
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
     for (let isConfirming = false; ;) {
       this.#closing.throwIfAborted();
@@ -272,10 +269,10 @@ export class Waits {
   }
 
   #pending(leader: Running): Pending[] {
-    const { failOnError } = this.#options;
+    const { strict } = this.#options;
     const backlog = [...kafkaBacklog(leader, this.#replicas.kafka, "available")];
     return [
-      ...backlog.filter((each) => !(failOnError && "id" in each && each.isAbandoned === true)),
+      ...backlog.filter((each) => !(strict && "id" in each && each.isAbandoned === true)),
       ...this.#failures.pending(),
       ...this.#tables.pending(leader.topics),
     ];

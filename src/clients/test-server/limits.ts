@@ -25,10 +25,7 @@ export const heldConnectionsMax = 1_024;
 export const producerIdsPerReset: number = 2 ** 32;
 /** The largest argument of `advance`: a thousand years, so that times stay within the range of `Date`. */
 export const advanceMsMax: number = 1_000 * 365 * 24 * 3_600_000;
-/**
- * How long to wait for a Kafka consumer or a table that makes no progress. `clear` always gives up after this time.
- * `idle` and `advance` give up only if `strict` is off.
- */
+/** How long `clear` waits for a Kafka consumer or a table that makes no progress. */
 export const stalledMs = 2_000;
 /** `clear` waits this long for the handlers that it has aborted, because they may still append. */
 export const abortedHandlersWaitMs = 1_000;

@@ -1,7 +1,4 @@
-/**
- * Decides how long `idle`, `advance` and `clear` wait for Kafka consumers and tables. Release 0.5.0 did not wait for
- * them, so for compatibility a call that is not strict only warns if they stall.
- */
+/** Decides how long `idle`, `advance` and `clear` wait for Kafka consumers and tables. */
 import { foregroundClock } from "#base";
 import * as limits from "./limits.ts";
 
@@ -26,12 +23,11 @@ export interface Expected {
 export type Pending = Unfinished | Expected;
 
 /**
- * Tracks stalled work during one call of `idle`, `advance` or `clear`. All clock steps of an `advance` share the
- * instance, so that a stalled consumer delays the call only once.
+ * Tracks pending work during one call of `idle`, `advance` or `clear`. Only `clear` gives up on stalled work, because a
+ * handler that hangs in one test must not fail the next test.
  */
 export class Patience {
-  readonly #call: string;
-  readonly #isStrict: boolean;
+  readonly #givesUp: boolean;
   readonly #givenUp = new Set<string>();
   #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
   /**
@@ -46,14 +42,13 @@ export class Patience {
    */
   #ignoresExpected = false;
 
-  constructor(call: string, isStrict: boolean) {
-    this.#call = call;
-    this.#isStrict = isStrict;
+  constructor({ givesUp }: { readonly givesUp: boolean }) {
+    this.#givesUp = givesUp;
   }
 
   /**
-   * Returns the items that the call must still wait for. After the deadline `endMs`, the result is empty unless the
-   * call is strict.
+   * Returns the items that the call must still wait for. After the deadline `endMs`, the result is empty if the
+   * call gives up.
    */
   awaited(pending: readonly Pending[], endMs: number): Pending[] {
     const nowMs = foregroundClock.monotonic();
@@ -62,7 +57,7 @@ export class Patience {
     const stalled: string[] = [];
     const awaited = pending.filter((each) => {
       if ("untilMs" in each) return !this.#ignoresExpected && nowMs < Math.min(each.untilMs, endMs);
-      if (this.#isStrict) return true;
+      if (!this.#givesUp) return true;
       const { id, progress, text } = each;
       if (this.#givenUp.has(id)) return false;
       const known = before.get(id);
@@ -73,25 +68,21 @@ export class Patience {
       stalled.push(text);
       return false;
     });
-    if (stalled.length > 0) this.#warn(stalled);
+    if (stalled.length > 0) warnOfStalled(stalled);
     if (awaited.some((each) => "id" in each) || endMs !== this.#lastWork.endMs) {
       this.#lastWork = { endMs, atMs: nowMs };
     }
-    const quietMsMax = this.#isStrict ? limits.joinWaitMs : limits.stalledMs;
+    const quietMsMax = this.#givesUp ? limits.stalledMs : limits.joinWaitMs;
     this.#ignoresExpected ||= awaited.length > 0 && nowMs - this.#lastWork.atMs >= quietMsMax;
     return awaited;
   }
+}
 
-  #warn(stalled: readonly string[]): void {
-    const advice =
-      this.#call === "clear()"
-        ? "A handler that is still running can affect the next test: end each test with idle()"
-        : "To keep waiting and fail once timeoutMs has elapsed, use startTestServer({ strict: true })";
-    process.emitWarning(
-      `${this.#call} has stopped waiting: ${listed(stalled)}. ${advice}`,
-      "ProglogWarning",
-    );
-  }
+function warnOfStalled(stalled: readonly string[]): void {
+  process.emitWarning(
+    `clear() has stopped waiting: ${listed(stalled)}. A handler that is still running can affect the next test: end each test with idle()`,
+    "ProglogWarning",
+  );
 }
 
 /** Joins the first `namedInErrorMax` texts for a message, and counts the rest. */

@@ -108,10 +108,11 @@ describe("a server for tests", () => {
     }
   });
 
-  test("warns of an unknown option", async (t) => {
-    const { mock } = t.mock.method(process, "emitWarning", () => undefined);
-    await (await startTestServer({ kafkaport: 1 } as never)).close();
-    assert.match(String(mock.calls[0]?.arguments[0]), /has no option "kafkaport"/);
+  test("rejects an unknown option", async () => {
+    await assert.rejects(startTestServer({ kafkaport: 1 } as never), {
+      code: "INVALID_ARGUMENT",
+      message: /has no option "kafkaport"/,
+    });
   });
 
   test("rejects invalid topics and hosts", async () => {

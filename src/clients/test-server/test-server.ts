@@ -68,15 +68,15 @@ export interface TestServerOptions {
    */
   readonly replicas?: 1 | 3 | undefined;
   /**
-   * Makes `idle` and `advance` reject if a Kafka consumer or a table is stuck, or if an assertion fails in a worker's
-   * handler. `advance` also waits for all running handlers before it moves the clock.
+   * Rejects the next `idle`, `advance` or `records` if a Kafka consumer crashes or keeps retrying a record, or if a
+   * topic is missing. `idle` and `advance` also reject if an assertion fails in a worker's handler, and `advance`
+   * waits for all running handlers before it moves the clock.
    * @defaultValue `false`
    */
   readonly strict?: boolean | undefined;
   /**
-   * Implies `strict`, and rejects the next `idle`, `advance` or `records` if the application is broken: a
-   * Kafka consumer crashes or keeps retrying a record, a worker without `onError` has an error, or a topic
-   * is missing. With `strict` alone, these only warn. Recommended.
+   * Implies `strict`, and also rejects the next `idle`, `advance` or `records` if a worker without `onError` has an
+   * error. Recommended.
    * @defaultValue `false`
    */
   readonly failOnError?: boolean | undefined;
@@ -199,8 +199,8 @@ export interface TestServer extends AsyncDisposable {
    * Resolves once workers, Kafka consumer groups and tables have finished all records that are due.
    *
    * @throws `DEADLINE_EXCEEDED` after `timeoutMs`. The message names what is still running.
-   * @throws With `failOnError`: a worker's own error, `UNAVAILABLE` for a failed Kafka consumer or a paused
-   * group, and `UNKNOWN_LOG` for a consumer of a missing topic.
+   * @throws With `strict`: `UNAVAILABLE` for a failed Kafka consumer or a paused group, and `UNKNOWN_LOG` for a
+   * consumer of a missing topic. With `failOnError`, also a worker's own error.
    * @example
    * ```ts
    * await server.client().topic("orders").produce({ value: "a book" });
@@ -214,7 +214,7 @@ export interface TestServer extends AsyncDisposable {
    * Returns all records of a topic, ordered by partition and offset, once there are at least `count`. It
    * connects without TLS.
    *
-   * @throws `UNKNOWN_LOG` for a missing topic, with `failOnError` and no `count`. Otherwise, a missing topic
+   * @throws `UNKNOWN_LOG` for a missing topic, with `strict` and no `count`. Otherwise, a missing topic
    * counts as empty.
    * @throws `DEADLINE_EXCEEDED` if there are too few after `timeoutMs`. The message shows them.
    * @example
@@ -231,7 +231,7 @@ export interface TestServer extends AsyncDisposable {
    * It aborts open transactions, which fences their producers. It aborts workers' handlers, and waits for
    * Kafka handlers until they stall for 2 s.
    *
-   * @throws With `failOnError`, after clearing: a crash or an error that no wait has reported.
+   * @throws With `strict`, after clearing: a failure that no wait has reported.
    * @example
    * ```ts
    * import { afterEach } from "node:test";
@@ -250,7 +250,7 @@ export interface TestServer extends AsyncDisposable {
    *   re-register them, as well as transactional producers and clients in other processes.
    *
    * @throws `CONFIGURATION` if the server has a `dataDir` or an archive.
-   * @throws With `failOnError`, after resetting: a crash or an error that no wait has reported.
+   * @throws With `strict`, after resetting: a failure that no wait has reported.
    * @example
    * ```ts
    * import { beforeEach } from "node:test";
@@ -287,7 +287,7 @@ export interface TestServer extends AsyncDisposable {
  * Starts a real server in this process, and resolves once it is ready. A failed start leaves nothing
  * behind.
  *
- * @throws `INVALID_ARGUMENT` for an invalid topic or option value.
+ * @throws `INVALID_ARGUMENT` for an invalid topic or option.
  * @throws `CONFIGURATION` for invalid `settings`, and any other error of `startAgent`.
  * @example
  * ```ts
@@ -299,9 +299,8 @@ export interface TestServer extends AsyncDisposable {
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
   const { settings, dataDir, kafkaPort, host, replicas: count = 1 } = options;
-  // Only a warning, because earlier releases ignored unknown options.
   const problem = unknownOptions("startTestServer()", options, OPTIONS);
-  if (problem !== undefined) process.emitWarning(problem, "ProglogWarning");
+  if (problem !== undefined) throw invalid(problem);
   const topics = checkTopics(options.topics ?? []);
   if (topics.length > 0 && settings?.bootstrap === false) {
     throw misconfigured(

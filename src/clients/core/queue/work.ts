@@ -1,5 +1,5 @@
 /** Runs a queue's handler in a `GroupConsumer`. */
-import { bindContext, hasCode, isError, limits, ProglogError } from "#base";
+import { bindContext, hasCode, isError, limits, ProglogError, rejected } from "#base";
 import type { ConsumerOrder } from "#base";
 import { isTemporary, notDecoded, notValid } from "../temporary-failure.ts";
 import { HANDLER_PREFIX, named } from "../worker/call-stack.ts";
@@ -20,7 +20,7 @@ import type { RetryLimits, RetryRules } from "../worker/retry-rules.ts";
 import { HandledJob, positionOf } from "./active-job.ts";
 import { checkQueueOptions, checkQueueRetries } from "./mistakes.ts";
 import { retriesOf } from "./new-jobs.ts";
-import { type QueueContext, reportIgnored } from "./ports.ts";
+import type { QueueContext } from "./ports.ts";
 import type { ActiveJob, FailedJob, QueueWorker, WorkOptions } from "./types.ts";
 
 const OPTIONS = { ...CONSUMER_OPTIONS, ...RUN_OPTIONS, onDead: true } as const;
@@ -38,9 +38,8 @@ export function startWorker<Data>(
   if (onError !== undefined) checkFunction("onError", onError);
   if (onDead !== undefined) checkFunction("onDead", onDead);
   if (from !== undefined && from !== "start") {
-    reportIgnored(
-      queue,
-      'work() ignores "from": to skip jobs, use cancelAll({ state: "waiting" })',
+    throw rejected(
+      'a queue\'s worker cannot skip jobs with "from": remove it, and call cancelAll({ state: "waiting" })',
     );
   }
   const own = Object.entries(options).filter(([name]) => CONSUMER_OPTIONS[name] === true);

@@ -171,6 +171,36 @@ test("sync gets past a stalled stream, and to an end without a record", async (t
   assert.deepEqual([...table], [["a", "1"]]);
 });
 
+for (const [slowLoads, isCompacted, outcome] of [
+  [1, true, "is repeated"],
+  [Infinity, true, "fails if that keeps happening"],
+  [Infinity, false, "is kept if compaction has not run"],
+] as const) {
+  test(`a load that outlasts the tombstones ${outcome}`, async () => {
+    const topic = new MemoryTopic();
+    topic.put("kept", "1");
+    topic.put("deleted", "1");
+    const decode = ({ offset }: SourceRecord): number => {
+      if (topic.readsFromStart > slowLoads) return offset;
+      topic.wallMs += TOMBSTONE_MS + 1;
+      if (isCompacted && (offset === 1 || topic.readsFromStart > 1)) {
+        topic.put("deleted", null);
+        topic.forget("deleted");
+        topic.compactedTo += 1;
+      }
+      return offset;
+    };
+    const opening = openTable(topic, { decode });
+    if (isCompacted && slowLoads > 1) {
+      await assert.rejects(opening, { code: "UNAVAILABLE", message: /delete\.retention\.ms/ });
+      return;
+    }
+    await using table = await opening;
+    assert.deepEqual([...table.keys()], isCompacted ? ["kept"] : ["kept", "deleted"]);
+    assert.deepEqual(topic.warnings, []);
+  });
+}
+
 test("a table that may have missed a tombstone loads again, and reports the differences", async (t) => {
   const topic = new MemoryTopic();
   for (const key of ["kept", "gone", "changed"]) topic.put(key, "1");

@@ -328,18 +328,22 @@ class LiveTable<Value> implements Table<Value> {
     // keys would revert to older values when the new rows replace them.
     this.#follower?.stop.abort();
     await this.#follower?.done;
+    let { compactedTo } = topic;
     for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {
       const began = this.#now();
       const rows = this.#newRows();
       if (!(await this.#readTo(topic, rows))) continue;
+      if (this.#msSince(began) > tombstoneMs) {
+        // If compaction ran during so long a load, it may have removed the tombstone of a value that was already read.
+        const before = compactedTo;
+        ({ compactedTo } = await this.#ends());
+        if (compactedTo.some((end, partition) => end !== before[partition])) continue;
+      }
       this.#mustLoad = false;
       this.#replaceRows(rows);
-      if (this.#msSince(began) <= tombstoneMs) return;
-      const message = `loading took longer than delete.retention.ms (${tombstoneMs}), so the table may still contain deleted keys: raise that setting on the topic`;
-      this.#report(new ProglogError("CONFIGURATION", message));
       return;
     }
-    const message = `the records of "${this.#source.topic}" are being removed faster than the table can read them`;
+    const message = `the records of "${this.#source.topic}" are being removed faster than the table can read them: raise the topic's retention or delete.retention.ms`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 
