@@ -1,4 +1,4 @@
-import { type RecordInput, timestampWarning } from "#base";
+import { type RecordInput, timestampUnitProblem } from "#base";
 import { noticeOnce } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
@@ -9,10 +9,10 @@ type TimestampWatch = <R extends RecordInput>(record: R, where: string) => R;
 export function watchTimestamps(context: Context): TimestampWatch {
   const warn = noticeOnce(context);
   return (record, where) => {
-    const warning = timestampWarning('"timestamp_ms"', record.timestampMs);
+    const warning = timestampUnitProblem('"timestamp_ms"', record.timestampMs);
     if (warning === undefined) return record;
     warn(`${where}: ${warning}. This warning will not be repeated`);
-    // The client skips its own warning for records that have an `offset`.
+    // The input may be an export. The client accepts any timestamp in a record that has an `offset`.
     return Object.assign(record, { offset: 0 });
   };
 }

@@ -3,8 +3,6 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import {
   ALL_PARTITIONS,
   hasCode,
-  hasPriorities,
-  lacksPrioritiesWarning,
   printable,
   PRIORITIES,
   type Priority,
@@ -72,15 +70,10 @@ function checkedJson(text: string): string {
 
 /** It does not use `queue.add()`, because opening an existing queue warns unless all of its settings are repeated. */
 async function add(context: OperatorContext, options: AddOptions): Promise<void> {
-  const { topic, data, jobId: id = newId(undefined), key, delay: delayMs, at } = options;
+  const { topic, data, jobId: id = newId(undefined), key, priority, delay: delayMs, at } = options;
   const { signal } = context;
   await using client = connectTo(context, options);
-  const { settings, partitions } = await findQueue(context, client, options);
-  const isPrioritized = hasPriorities({ settings, partitionCount: partitions.length });
-  if (!isPrioritized && (options.priority ?? "normal") !== "normal") {
-    notice(context, lacksPrioritiesWarning(topic));
-  }
-  const priority = isPrioritized ? options.priority : undefined;
+  await findQueue(context, client, options);
   const { duplicate, heldBy } = await client
     .topic(topic, { partition: ALL_PARTITIONS })
     .produce({ key, value: data }, { jobId: id, priority, delayMs, at, signal });

@@ -227,22 +227,6 @@ export function rejectUnknownFields(
   }
 }
 
-/**
- * Adds a warning to `warnings` for each unknown field, up to `limits.jsonWarningsMax`. Use this instead of
- * `rejectUnknownFields` for requests in which earlier releases accepted unknown fields.
- */
-export function reportUnknownFields(
-  object: JsonObject,
-  known: ReadonlySet<string>,
-  name: string,
-  warnings: string[],
-): void {
-  for (const field of Object.keys(object)) {
-    if (warnings.length >= limits.jsonWarningsMax) return;
-    if (!known.has(field)) warnings.push(`${unknownField(name, field, known)}; it is ignored`);
-  }
-}
-
 function unknownField(name: string, field: string, known: ReadonlySet<string>): string {
   const meant = nearest(field, known);
   const hint = meant === undefined ? "" : ` (did you mean "${meant}"?)`;

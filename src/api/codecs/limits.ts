@@ -12,8 +12,6 @@ export const messageDepthMax = 100;
 export const jsonDepthMax = 16;
 /** The maximum number of brackets and commas in a record's JSON. Each record header accounts for up to five of them. */
 export const jsonMarksMax: number = 5 * recordHeadersMax + 100;
-/** The maximum number of warnings about ignored fields in one response. */
-export const jsonWarningsMax = 10;
 /** The maximum length of an error message or detail after gRPC has percent-encoded it for a header. */
 export const errorHeaderCharsMax = 1_536;
 

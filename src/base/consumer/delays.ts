@@ -18,6 +18,12 @@ export const JOB_ID_HEADER = "proglog-job-id";
 export const JOB_ROWS_PARTITION = 2;
 
 /**
+ * `Intl` takes `BST` for Bangladesh time, and `EST` for a zone without daylight saving time. The exceptions are also
+ * unambiguous names of IANA time zones.
+ */
+const AMBIGUOUS_ZONE = /^(?!UTC|UCT|GMT|CET|EET|MET|WET)[a-z]{3}$/i;
+
+/**
  * Validates a `Schedule` request, as far as is possible without the current time or the topic's state. Throws
  * `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`.
  */
@@ -87,6 +93,11 @@ export function checkChange(change: ScheduleChange): void {
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
   checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
   if (timeZone !== undefined && cron === undefined) throw rejected("timeZone requires cron");
+  if (timeZone !== undefined && AMBIGUOUS_ZONE.test(timeZone)) {
+    throw rejected(
+      `timeZone "${timeZone}" is an ambiguous abbreviation: use a name such as Europe/London`,
+    );
+  }
   if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined)) {
     throw rejected('overlap must be "skip" and can only be used with cron');
   }

@@ -5,7 +5,6 @@ import { encodeTexts } from "../records/texts.ts";
 import { checkTopicSettings, unknownTopicSetting } from "../topic-settings.ts";
 import { checkTopicName } from "../topic.ts";
 import { checkArray, checkScalar, describeValue } from "./describe-value.ts";
-import { rejectDelayOption } from "./misplaced-delay.ts";
 import { parseSize } from "./units.ts";
 import { unknownOptions } from "./unknown-options.ts";
 
@@ -77,5 +76,6 @@ test("options of BullMQ and kafkajs get a hint that fits the call", () => {
   assert.doesNotMatch(messageOf("connect()", "attempts"), /use consumer/);
   assert.match(messageOf("run()", "limiter"), /ratePerSecond/);
   assert.match(messageOf("connect()", "brokers"), /first argument/);
-  assert.throws(() => rejectDelayOption("produce()", "repeat", {}), /id, cron/);
+  assert.match(messageOf("produce()", "repeat"), /id, cron/);
+  assert.match(messageOf("send()", "delayMs"), /produce\(record, \{ delayMs/);
 });

@@ -43,3 +43,9 @@ function editDistance(a: string, b: string, limit: number): number {
 function at(row: readonly number[], position: number): number {
   return row[position] ?? 0;
 }
+
+/** Returns ` Did you mean "…"?` for appending to a message, or an empty string if no known word is similar. */
+export function didYouMean(word: string, known: Iterable<string>): string {
+  const similar = nearest(word, known);
+  return similar === undefined ? "" : ` Did you mean "${similar}"?`;
+}

@@ -9,8 +9,17 @@ interface OptionHint {
 const APPENDS = /produce|send|append|toRecord/;
 const WORKERS = /^(?:run|consumer)/;
 
+/** The names of a delay: proglog's own, and those of BullMQ, pg-boss and Graphile Worker. */
+const DELAYS = ["delayMs", "at", "cron", "delay", "startAfter", "runAt"];
+const DELAY_HINT = "to delay a record, use produce(record, { delayMs }), or its at or cron option";
+
 const OPTION_HINTS: ReadonlyMap<string, OptionHint> = new Map(
   Object.entries({
+    ...Object.fromEntries(DELAYS.map((name) => [name, { calls: APPENDS, hint: DELAY_HINT }])),
+    dedupeId: {
+      calls: APPENDS,
+      hint: "use topic.produce(record, { dedupeId }), which batches concurrent calls",
+    },
     jobId: {
       calls: APPENDS,
       hint: "use topic.produce(record, { jobId }), which batches concurrent calls",

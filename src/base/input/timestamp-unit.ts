@@ -8,8 +8,8 @@ export function looksLikeSeconds(value: unknown): boolean {
   return typeof value === "number" && value >= SECONDS_MIN && value < SECONDS_MAX;
 }
 
-/** Returns a warning if the value of the field `name` looks like a time in another unit than milliseconds. */
-export function timestampWarning(name: string, value: unknown): string | undefined {
+/** Describes the mistake if the value of the field `name` looks like a time in another unit than milliseconds. */
+export function timestampUnitProblem(name: string, value: unknown): string | undefined {
   if (typeof value !== "number") return undefined;
   if (looksLikeSeconds(value)) {
     return `${name} is ${value}, which looks like seconds, so the record gets a time in 1970: multiply it by 1000 to get milliseconds`;

@@ -7,7 +7,8 @@ import {
   ALL_PARTITIONS,
   DEFAULT_TOPIC,
   invalid,
-  lacksPrioritiesWarning,
+  lacksPriorities,
+  needsPriorities,
   PRIORITIES,
   type Priority,
   PRIORITY_PARTITIONS,
@@ -206,7 +207,7 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   if (isOutputClosed) throw acks.outputClosed();
 }
 
-/** The partition that `--priority` selects. Warns if the topic has no priorities. */
+/** The partition that `--priority` selects. Throws for high or low if the topic has no priorities. */
 async function priorityPartition(
   context: Context,
   client: Client,
@@ -216,7 +217,7 @@ async function priorityPartition(
   const found =
     topic === DEFAULT_TOPIC ? undefined : await currentTopicIfAny(client, topic, context.signal);
   if (found !== undefined && isPrioritized(shapeOf(found))) return PRIORITY_PARTITIONS[priority];
-  notice(context, lacksPrioritiesWarning(topic));
+  if (needsPriorities(priority)) throw lacksPriorities(topic);
   return undefined;
 }
 

@@ -1,4 +1,5 @@
 import {
+  checkFields,
   checkRecordShape,
   type DecodedRecord,
   located,
@@ -8,7 +9,6 @@ import {
   rejected,
   type TopicPartition,
   type ValueReader,
-  type Warnings,
 } from "#base";
 import { fromBase64, toBase64, unreadable } from "#api/methods";
 
@@ -40,9 +40,14 @@ export function textOf(bytes: Uint8Array | null): string {
 }
 
 /** Converts a record to the body of a request. */
-export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json {
+export function recordToJson(record: HttpRecordInput): Json {
   checkRecordShape(record);
-  warnings.ofFields(record, "log.topic");
+  checkFields(record);
+  return checkedRecordToJson(record);
+}
+
+/** Like `recordToJson`, for a record whose fields have been checked. */
+export function checkedRecordToJson(record: HttpRecordInput): Json {
   const { value, key, headers, timestampMs } = record;
   return {
     ...bytesToJson("value", value),

@@ -2,6 +2,7 @@ import { Readable } from "node:stream";
 import {
   assert,
   batchEndOffset,
+  checkOptions,
   type DecodedRecord,
   DEFAULT_TARGET,
   describeValue,
@@ -22,7 +23,7 @@ import {
 import { cursorIn, openBatch } from "#storage/compression";
 import type { PartitionReads, ReadBatchesOptions } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
-import { warn, warnings } from "./warnings.ts";
+import { warn } from "./warnings.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
 export interface BatchesOptions extends IncompleteOptions {
@@ -154,7 +155,7 @@ export abstract class EmbeddedRecords {
 
   /** Returns RecordBatches from an offset or a time up to the current end. */
   async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
-    warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
+    checkOptions("reading with openLog", options, BATCHES_OPTIONS);
     const { maxBytes = baseLimits.readChunkBytes, signal } = options;
     const found = this.#find();
     const ends = partitionEnds(found);

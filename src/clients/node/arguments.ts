@@ -1,5 +1,7 @@
 import type { RequestedTarget } from "#api/codecs";
 import {
+  checkFields,
+  checkFlag,
   checkRecord,
   describeValue,
   encodeTexts,
@@ -11,7 +13,6 @@ import {
 import { checkName, invalidPosition } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
-import { warnOfIgnoredFields } from "./warnings.ts";
 
 /** Validates a record for an append, and returns it as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkAppend(
@@ -33,7 +34,7 @@ const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
 /** The record with bytes in place of its strings. Throws `INVALID_ARGUMENT`. */
 export function inBytes(record: ProducerRecord): RecordInput {
-  warnOfIgnoredFields(record);
+  checkFields(record);
   return encodeTexts(record, utf8);
 }
 
@@ -50,6 +51,7 @@ export function checkOffset(offset: number, name = "an offset"): void {
 export function checkTarget<T extends RequestedTarget>(target: T): T {
   const { log, partition } = target;
   checkName(log);
+  checkFlag("create", target.create);
   if (partition !== undefined) checkOffset(partition, "partition");
   return target;
 }

@@ -5,6 +5,7 @@ import {
 } from "#api/codecs";
 import {
   ALL_PARTITIONS,
+  checkOptions,
   reading,
   type ReclaimStatus,
   throwToCaller,
@@ -34,7 +35,6 @@ import { registerSchema } from "./typed/register-schema.ts";
 import type { RegisteredSchema } from "./typed/registered-codec.ts";
 import type { InputOf, OutputOf, StandardJsonSchema } from "./typed/standard-schema.ts";
 import type { JsonOptions } from "./typed/stored-form.ts";
-import { warnings } from "./warnings.ts";
 
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
 
@@ -98,9 +98,9 @@ export class Client extends Topic implements AsyncDisposable {
   /** One partition or all of them, as decided at run time. */
   topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
   topic(name: string, options: AnyTopicOptions = {}): Topic | WholeTopic {
-    warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
+    checkOptions("topic()", options, TOPIC_OPTIONS);
     const { partition = this.#calls.defaultPartition } = options;
-    const create = warnings.ofCreate(options.create);
+    const { create } = options;
     if (partition === ALL_PARTITIONS) {
       return new WholeTopic(this.#calls, checkTarget({ log: name, partition: 0, create }));
     }
@@ -137,8 +137,8 @@ export class Client extends Topic implements AsyncDisposable {
    * const { partitions, settings } = await client.describeTopic("orders");
    * ```
    */
-  describeTopic(name: string, options: CallOptions = {}): Promise<TopicInfo> {
-    warnings.ofOptions("describeTopic()", options, CALL_OPTIONS);
+  async describeTopic(name: string, options: CallOptions = {}): Promise<TopicInfo> {
+    checkOptions("describeTopic()", options, CALL_OPTIONS);
     return reading(() => describeTopic(this.#calls, name, options));
   }
 
@@ -162,18 +162,18 @@ export class Client extends Topic implements AsyncDisposable {
    * await client.topic("orders").typed(codec).produce({ item: "a book" });
    * ```
    */
-  registerSchema<Schema extends StandardJsonSchema>(
+  async registerSchema<Schema extends StandardJsonSchema>(
     topic: string,
     schema: Schema,
     options: CallOptions & JsonOptions = {},
   ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
-    warnings.ofOptions("registerSchema()", options, withFields(CALL_OPTIONS, JSON_OPTIONS));
+    checkOptions("registerSchema()", options, withFields(CALL_OPTIONS, JSON_OPTIONS));
     return registerSchema(this.#calls, topic, schema, options).catch(throwToCaller);
   }
 
   /** Reports the disk space that deleted and erased records use on the responding server. */
   async reclaimStatus(options: CallOptions = {}): Promise<ReclaimStatus> {
-    warnings.ofOptions("reclaimStatus()", options, CALL_OPTIONS);
+    checkOptions("reclaimStatus()", options, CALL_OPTIONS);
     const page = await topicPage(this.#calls, { prefix: "", after: "", limit: 1 }, options.signal);
     const { reclaimableBytes, reclaimedBytes, pendingErasures } = page;
     return { reclaimableBytes, reclaimedBytes, pendingErasures };
@@ -199,13 +199,13 @@ export class Client extends Topic implements AsyncDisposable {
     appends: readonly TopicAppend[],
     options: CallOptions = {},
   ): Promise<readonly AppendResult[]> {
-    warnings.ofAppendOptions("produceAll()", options, CALL_OPTIONS);
+    checkOptions("produceAll()", options, CALL_OPTIONS);
     return produceAll(this.#calls, appends, options).catch(throwToCaller);
   }
 
   /** Lists the servers of the cluster, and identifies the leader. */
-  servers(options: CallOptions = {}): Promise<ServerListings> {
-    warnings.ofOptions("servers()", options, CALL_OPTIONS);
+  async servers(options: CallOptions = {}): Promise<ServerListings> {
+    checkOptions("servers()", options, CALL_OPTIONS);
     const request = encodeGetServersRequest();
     return reading(() =>
       this.#calls.read("GetServers", request, decodeGetServersResponse, options),

@@ -10,7 +10,6 @@ import {
   defaultTls,
 } from "./environment.ts";
 import type { AnyConnectOptions, ConnectOptions, WholeTopicConnectOptions } from "./options.ts";
-import { warnings } from "./warnings.ts";
 
 const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   timeoutMs: true,
@@ -54,7 +53,7 @@ export function connect(options?: ConnectOptions): Client;
  * The address is `host:port` with the gRPC port and no `http://`, or a comma-separated list. One reachable
  * server is enough: the client discovers the others.
  *
- * @throws `INVALID_ARGUMENT` for an invalid address.
+ * @throws `INVALID_ARGUMENT` for an invalid address or an unknown option.
  * @throws `CONFIGURATION` if a TLS file or the token is unusable.
  * @example
  * ```ts
@@ -72,9 +71,8 @@ export function connect(
   // An explicit undefined is rejected, so that an unset environment variable cannot silently select the default
   // address.
   if (given.length > 0 && !isObject(first)) {
-    warnings.ofOptions("connect()", options, OPTIONS);
-    const ignored = unusableOption({ partition: options.partition }, OPTIONS);
-    if (ignored !== undefined) warnings.once(`${ignored}. The option is ignored.`);
+    const problem = unusableOption(options, OPTIONS);
+    if (problem !== undefined) throw invalid(problem);
     checkOwnTopic(options);
     return new Client(first as string, options);
   }

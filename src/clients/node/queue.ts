@@ -22,7 +22,7 @@ export function queuePorts(calls: Calls): QueuePorts {
     codecOf(schema = json()) {
       const codec = codecOf(schema as Codec<never, unknown>);
       return {
-        // A key of null prevents the warning about data that looks like a record.
+        // A key of null allows data that looks like a record.
         encode: (data) => encodeOrThrow(codec, data as never, null),
         decode: (bytes) => codec.decode(bytes),
         headersOf: (given) => headersOf(codec, given),

@@ -10,12 +10,3 @@ export function processWarnings(): Warnings {
 }
 
 export const warnings: Warnings = processWarnings();
-/**
- * Each `Warnings` instance emits a limited number of warnings. Warnings about fields use their own instance, so that
- * records with many distinct field names cannot suppress other warnings.
- */
-const fieldWarnings = processWarnings();
-
-export function warnOfIgnoredFields(record: unknown): void {
-  fieldWarnings.ofFields(record, "client.topic");
-}

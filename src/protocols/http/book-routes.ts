@@ -12,7 +12,7 @@ import {
   fieldOf,
   parseJson,
   readHeaderKey,
-  reportUnknownFields,
+  rejectUnknownFields,
 } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import {
@@ -45,21 +45,18 @@ const RECORD_FIELDS: ReadonlySet<string> = new Set([
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
 
 /**
- * Appends one record: `{"record":{"value":"…"}}` → `{"offset":0}`. Any content type is accepted. Unknown fields cause
- * `warnings` rather than an error, because the server in "Distributed Services with Go" accepts them.
+ * Appends one record: `{"record":{"value":"…"}}` → `{"offset":0}`. Any content type is accepted.
  */
 export async function produceOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   readQuery(exchange.search, []);
   const body = await exchange.readBody("RECORD_TOO_LARGE");
   await exchange.admitAppend(body.length);
   exchange.produced(DEFAULT_TOPIC, body.length);
-  const warnings: string[] = [];
-  const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax), warnings);
+  const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax));
   exchange.proposed = true;
   const { signal, origin, call } = exchange;
   const { baseOffset } = await context.topics.append(record, { signal, origin, span: call.span });
-  if (warnings.length > 0) exchange.json(200, { offset: baseOffset, warnings });
-  else exchange.respond(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
+  exchange.respond(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
 }
 
 /** `{"offset":0}`, or `?offset=0` → `{"record":{"value":"…","offset":0}}`. */
@@ -91,11 +88,11 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
   exchange.respond(200, JSON_TYPE, json);
 }
 
-function readBookRecord(json: unknown, warnings: string[]): RecordInput {
+function readBookRecord(json: unknown): RecordInput {
   const body = asObject(json, "the body");
   const record = asObject(fieldOf(body, "record"), '"record"');
-  reportUnknownFields(body, BODY_FIELDS, "the body", warnings);
-  reportUnknownFields(record, RECORD_FIELDS, '"record"', warnings);
+  rejectUnknownFields(body, BODY_FIELDS, "the body");
+  rejectUnknownFields(record, RECORD_FIELDS, '"record"');
   // Accept `{}` as a record with an empty value. If the record has any field, require `value`: its absence probably
   // means that the client misspelled it.
   if (Object.keys(record).length === 0) return { value: new Uint8Array() };
@@ -107,7 +104,7 @@ function readBookRecord(json: unknown, warnings: string[]): RecordInput {
   return {
     value,
     key: readBytes(record, "key", ""),
-    headers: readHeaders(fieldOf(record, "headers"), warnings),
+    headers: readHeaders(fieldOf(record, "headers")),
     timestampMs: timestamp === undefined ? undefined : asWholeNumber(timestamp, "timestamp_ms"),
   };
 }
@@ -120,13 +117,13 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
   throw invalid(`${path}"${name}" must be a base64 string, not ${describe(text)}`);
 }
 
-function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {
+function readHeaders(value: unknown): RecordHeader[] | undefined {
   if (value === undefined || value === null) return undefined;
   if (!Array.isArray(value)) throw invalid(`"headers" must be an array, not ${describe(value)}`);
   return value.map((entry: unknown, index) => {
     const path = `headers[${index}]`;
     const header = asObject(entry, path);
-    reportUnknownFields(header, HEADER_FIELDS, path, warnings);
+    rejectUnknownFields(header, HEADER_FIELDS, path);
     const bytes = readBytes(header, "value", `${path}: `);
     return {
       key: readHeaderKey(header, path),

@@ -3,41 +3,37 @@ import {
   hasPriorities,
   invalid,
   isPriority,
-  lacksPrioritiesWarning,
+  lacksPriorities,
+  needsPriorities,
   PRIORITY_PARTITIONS,
   PRIORITY_WITH_PARTITION,
-  UNKNOWN_PRIORITY_WARNING,
+  unknownPriority,
 } from "#base";
 import type { GatewayContext } from "./context.ts";
 import type { HttpExchange } from "./exchange.ts";
 
-/** The partition of a priority, or the reason why the priority is ignored. */
-export interface PriorityChoice {
-  readonly partition?: number;
-  readonly warnings?: readonly string[];
-}
-
-/** `named` has the partition numbers that the request also specifies. Throws if one of them differs. */
-export async function choosePriority(
+/**
+ * Returns the partition of a priority, or undefined for the normal one in a topic without priorities. `named` has the
+ * partition numbers that the request also specifies. Throws if one of them differs.
+ */
+export async function priorityPartition(
   { topics }: GatewayContext,
   exchange: HttpExchange,
   topic: string,
   priority: string,
   named: readonly (number | undefined)[],
-): Promise<PriorityChoice> {
-  if (!isPriority(priority)) return { warnings: [UNKNOWN_PRIORITY_WARNING] };
+): Promise<number | undefined> {
+  if (!isPriority(priority)) throw unknownPriority(priority);
   if (!hasPriorities(topics.named(topic))) {
     // This server may not have applied the topic's creation yet.
     await topics.readBarrier(exchange.signal);
     exchange.throwIfRevoked();
-    if (!hasPriorities(topics.named(topic))) return { warnings: [lacksPrioritiesWarning(topic)] };
+  }
+  if (!hasPriorities(topics.named(topic))) {
+    if (needsPriorities(priority)) throw lacksPriorities(topic);
+    return undefined;
   }
   const partition = PRIORITY_PARTITIONS[priority];
   if (named.some((each = partition) => each !== partition)) throw invalid(PRIORITY_WITH_PARTITION);
-  return { partition };
-}
-
-/** The `warnings` member of a JSON response with its leading comma, or an empty string. */
-export function warningsMember(choice: PriorityChoice | undefined): string {
-  return choice?.warnings === undefined ? "" : `,"warnings":${JSON.stringify(choice.warnings)}`;
+  return partition;
 }

@@ -11,7 +11,7 @@ import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
-import { choosePriority, warningsMember } from "./priority.ts";
+import { priorityPartition } from "./priority.ts";
 
 const RULES: BodyRules = {
   readers: {
@@ -34,17 +34,16 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
     create: readFlag(query, "create"),
   });
   const priority = query.get("priority");
-  const choice =
+  const partition =
     priority === undefined
       ? undefined
-      : await choosePriority(
+      : await priorityPartition(
           context,
           exchange,
           request.topic,
           priority,
           request.changes.map((each) => each.partition),
         );
-  const partition = choice?.partition;
   const changes = request.changes.map((each) =>
     partition === undefined || each.cancel === true ? each : withFields(each, { partition }),
   );
@@ -52,11 +51,7 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
   const { access, client, open: holding } = exchange;
   const call = { access, client, signal: () => exchange.signal, holding };
   const results = await context.work.schedule(withFields(request, { changes }), call);
-  exchange.respond(
-    200,
-    JSON_TYPE,
-    `{${membersToJson("ScheduleResponse", { results }, {})}${warningsMember(choice)}}\n`,
-  );
+  exchange.respond(200, JSON_TYPE, `{${membersToJson("ScheduleResponse", { results }, {})}}\n`);
 }
 
 /**

@@ -2,6 +2,8 @@
 import {
   BACKLOG_BYTES_MAX,
   type ChangeGroupRequest,
+  checkFlag,
+  checkOptions,
   checkPartitionCount,
   checkTopicName,
   type ClientQuota,
@@ -22,7 +24,6 @@ import {
   retentionOf,
   type TopicSettings,
   unfinishedSetting,
-  unknownOptions,
   withNumericRetention,
   withPriorities,
 } from "#base";
@@ -240,21 +241,6 @@ const RETENTION_OPTIONS: Readonly<Record<keyof TopicRetention, true>> = {
   keepUnfinished: true,
 };
 
-/**
- * Rejects unknown options instead of warning, because a typo could give a topic the wrong retention and lose records.
- */
-export function checkOptions(
-  call: string,
-  options: unknown,
-  known: Readonly<Record<string, true>>,
-): void {
-  if (typeof options !== "object" || options === null) {
-    throw rejected(`${call} expects an object with the options ${Object.keys(known).join(", ")}`);
-  }
-  const problem = unknownOptions(call, options, known);
-  if (problem !== undefined) throw rejected(problem);
-}
-
 /** Validates a topic name. An undefined name is rejected, because the server could take it for the `default` topic. */
 export function checkName(topic: string): void {
   if (typeof topic !== "string") {
@@ -324,6 +310,11 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
         `${name} must be a non-negative integer or "unlimited", not ${describeValue(limit)}`,
       );
     }
+    if (limit === 0 && option === "retention") {
+      throw rejected(
+        `a retention of 0 would delete all records: for no limit, pass "unlimited", and to delete them, pass settings: { "${name}": "0" }`,
+      );
+    }
     all[name] = isUnlimited(limit) ? "-1" : String(limit);
   }
   const { keepUnfinished } = retention;
@@ -349,11 +340,8 @@ function digitsAsNumber<Value>(value: Value): Value | number {
  * and a range that is not wrapped in an array would be ignored.
  */
 export function checkGroupChange(options: ChangeGroupOptions): void {
-  for (const name of ["paused", "retryAll"] as const) {
-    if (typeof (options[name] ?? false) !== "boolean") {
-      throw rejected(`"${name}" must be true or false`);
-    }
-  }
+  checkFlag("paused", options.paused);
+  checkFlag("retryAll", options.retryAll);
   for (const name of ["redrive", "discard"] as const) {
     const ranges: unknown = options[name] ?? [];
     if (Array.isArray(ranges) && ranges.every(isRange)) continue;

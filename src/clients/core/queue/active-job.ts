@@ -1,4 +1,4 @@
-import { PRIORITIES, PRIORITY_PARTITIONS, ProglogError } from "#base";
+import { PRIORITIES, PRIORITY_PARTITIONS } from "#base";
 import type { Priority } from "#base";
 import type { JobPosition } from "../jobs/job-types.ts";
 import type { Delivery, OutputTopic } from "../worker/consumer-types.ts";
@@ -6,7 +6,7 @@ import { mustBe } from "../worker/options.ts";
 import { idOf } from "./job-ids.ts";
 import { checkNotNamed, checkQueueOptions } from "./mistakes.ts";
 import { JOB_OPTIONS, outputFieldsOf } from "./new-jobs.ts";
-import { contexts, type QueueContext, reportIgnored } from "./ports.ts";
+import { contexts, type QueueContext } from "./ports.ts";
 import type { ActiveJob, AddOptions } from "./types.ts";
 
 /** The methods are getters, so that a handler can destructure them, and a job that uses none allocates none. */
@@ -42,15 +42,9 @@ export class HandledJob<Data> implements ActiveJob<Data> {
 
   get progress(): ActiveJob<Data>["progress"] {
     return (value) => {
-      try {
-        // Return the worker's own promise, which sends the value at once only if the handler awaits it.
-        const record = this.#record as { progress(value: unknown): unknown };
-        return (record.progress(value) as Promise<void> | undefined) ?? Promise.resolve();
-      } catch (error) {
-        const text = `a job's progress is ignored: ${ProglogError.from(error).message}`;
-        reportIgnored(this.#queue, text, "progress");
-        return Promise.resolve();
-      }
+      // Return the worker's own promise, which sends the value at once only if the handler awaits it.
+      const record = this.#record as { progress(value: unknown): unknown };
+      return (record.progress(value) as Promise<void> | undefined) ?? Promise.resolve();
     };
   }
 
@@ -70,8 +64,8 @@ export class HandledJob<Data> implements ActiveJob<Data> {
       }
       const [options = {}] = rest;
       checkNotNamed(data, rest, JOB_OPTIONS);
-      checkQueueOptions(target, "job.add()", options, JOB_OPTIONS);
-      const fields = outputFieldsOf(target, options);
+      checkQueueOptions("job.add()", options, JOB_OPTIONS);
+      const fields = outputFieldsOf(options);
       // A queue's context is registered as a typed topic.
       this.#record.produce(target as unknown as OutputTopic, data, fields);
       return { id: fields.jobId };

@@ -1,7 +1,6 @@
 /** Checks the names of options, and translates those of BullMQ, which JavaScript programs pass out of habit. */
 import { didYouMean, rejected } from "#base";
 import { checkRetries, mustBe } from "../worker/options.ts";
-import { type QueueContext, reportIgnored } from "./ports.ts";
 import type { AddOptions } from "./types.ts";
 
 export type Names = Readonly<Record<string, true>>;
@@ -37,16 +36,8 @@ const EQUIVALENTS: ReadonlyMap<string, string> = new Map(
   }),
 );
 
-/**
- * Throws for an unknown option, because the job would run differently than intended. Those that only delete ended jobs
- * cause a warning.
- */
-export function checkQueueOptions(
-  queue: Pick<QueueContext, "ports" | "topic">,
-  call: string,
-  options: unknown,
-  known: Names,
-): void {
+/** Throws for an unknown option, because the job would run differently than intended. */
+export function checkQueueOptions(call: string, options: unknown, known: Names): void {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     const expected = `an object like { ${Object.keys(known).join(", ")} }`;
     throw mustBe(`the options passed to ${call}`, expected, options);
@@ -54,10 +45,6 @@ export function checkQueueOptions(
   for (const name in options) {
     if (known[name] === true || (options as Record<string, unknown>)[name] === undefined) continue;
     const equivalent = EQUIVALENTS.get(name);
-    if (name === "removeOnComplete" || name === "removeOnFail") {
-      reportIgnored(queue, `${call} ignores the option "${name}": ${equivalent ?? ""}`);
-      continue;
-    }
     const names = Object.keys(known);
     const advice = equivalent ?? `its options are ${names.join(", ")}.${didYouMean(name, names)}`;
     throw rejected(`${call} has no option ${JSON.stringify(name)}: ${advice}`);

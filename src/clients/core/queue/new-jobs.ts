@@ -1,19 +1,11 @@
 /** Converts the options of `add` to a record. A job's own retry settings travel in headers, which a redrive keeps. */
-import {
-  describeValue,
-  isPriority,
-  lacksPrioritiesWarning,
-  limits,
-  PRIORITY_PARTITIONS,
-  rejected,
-  withFields,
-} from "#base";
+import { checkPriority, limits, needsPriorities, PRIORITY_PARTITIONS, withFields } from "#base";
 import type { Priority, ProducerRecord, ScheduleChange, ScheduleResult } from "#base";
 import type { Delivery } from "../worker/consumer-types.ts";
 import { ATTEMPTS_MAX, mustBe } from "../worker/options.ts";
 import { newId } from "./job-ids.ts";
 import { checkQueueRetries, type Names } from "./mistakes.ts";
-import { type QueueContext, reportIgnored } from "./ports.ts";
+import type { QueueContext } from "./ports.ts";
 import type { AddOptions, Backoff } from "./types.ts";
 
 export const JOB_OPTIONS: Names = {
@@ -39,9 +31,7 @@ export interface JobFields extends Pick<AddOptions, "priority" | "key" | "delayM
 export function fieldsOf(options: AddOptions): JobFields {
   const { id, priority, key, delayMs, at, attempts, backoff } = options;
   if (key !== undefined && typeof key !== "string") throw mustBe("key", "a string", key);
-  if (priority !== undefined && !isPriority(priority)) {
-    throw rejected(`priority must be "high", "normal" or "low", not ${describeValue(priority)}`);
-  }
+  checkPriority(priority);
   const hasRetries = attempts !== undefined || backoff !== undefined;
   return {
     jobId: newId(id),
@@ -66,7 +56,7 @@ export function submitJobs(
   signal: AbortSignal | undefined,
 ): Promise<readonly ScheduleResult[]> {
   const { changes, priorities } = queue.ports;
-  const priority = jobs.find((job) => isUnusual(job.priority))?.priority;
+  const priority = jobs.find((job) => needsPriorities(job.priority))?.priority;
   const submit = (
     applies: boolean,
     assumesPriorities?: boolean,
@@ -82,28 +72,13 @@ export function submitJobs(
     return changes.submit(queue, placed, signal);
   };
   if (priority === undefined) return priorities.inOrder(queue.topic, signal, () => submit(false));
-  return priorities.withAnswer(
-    queue.topic,
-    { priority, signal, ignoresAge: true },
-    async (has, assumption) => {
-      const results = await submit(has, assumption);
-      if (!has) reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
-      return results;
-    },
-  );
+  return priorities.withAnswer(queue.topic, { priority, signal, ignoresAge: true }, submit);
 }
 
 /** The options for a handler's output. The worker finds the partition for its priority. */
-export function outputFieldsOf(queue: QueueContext, options: AddOptions): JobFields {
+export function outputFieldsOf(options: AddOptions): JobFields {
   const fields = fieldsOf(options);
-  if (!isUnusual(fields.priority)) return withFields(fields, { priority: undefined });
-  if (!queue.hasPriorities) reportIgnored(queue, lacksPrioritiesWarning(queue.topic));
-  return fields;
-}
-
-/** A job without a partition has the normal priority. */
-function isUnusual(priority: Priority | undefined): boolean {
-  return priority === "high" || priority === "low";
+  return needsPriorities(fields.priority) ? fields : withFields(fields, { priority: undefined });
 }
 
 function retryHeaders(

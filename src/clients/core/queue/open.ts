@@ -43,7 +43,7 @@ export async function openQueue<Input, Output>(
   if (topic === DEFAULT_TOPIC) {
     throw rejected(`the topic "${DEFAULT_TOPIC}" cannot be a queue: choose another name`);
   }
-  checkQueueOptions({ ports, topic }, "queue()", options, OPTIONS);
+  checkQueueOptions("queue()", options, OPTIONS);
   const { group = `${topic.replaceAll(".", "-")}-workers`, create = true, signal } = options;
   checkConsumerName(group);
   if (typeof create !== "boolean") throw mustBe("create", "true or false", create);

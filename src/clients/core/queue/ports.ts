@@ -1,5 +1,4 @@
 /** What a queue needs from its client, and the state that its parts share. */
-import { ProglogError } from "#base";
 import type { Admin } from "../admin/admin.ts";
 import type { JobPorts } from "../jobs/topic-jobs.ts";
 import type { OutputCodec } from "../worker/output-codecs.ts";
@@ -29,14 +28,3 @@ export interface QueueContext {
 
 /** The contexts of queue objects, for a handler's `add`. */
 export const contexts: WeakMap<object, QueueContext> = new WeakMap();
-
-/** Warns about input that a queue ignores. With a test server's `failOnError`, it also fails the test. */
-export function reportIgnored(
-  { ports, topic }: Pick<QueueContext, "ports" | "topic">,
-  text: string,
-  key: string = text,
-): void {
-  ports.admin.warnings.once(text, key);
-  const error = new ProglogError("INVALID_ARGUMENT", text);
-  ports.worker.testServer?.()?.onUnhandled?.(`the queue "${topic}"`, error, () => text);
-}

@@ -409,7 +409,7 @@ export class Queue<Input = unknown, Output = Input> {
   }
 
   #check(call: string, options: unknown, known: Names = SIGNAL): void {
-    checkQueueOptions(this.#queue, call, options, known);
+    checkQueueOptions(call, options, known);
   }
 
   #named(job: QueueJobReference): NamedJob {

@@ -188,7 +188,7 @@ export interface ActiveJob<Data> {
   readonly signal: AbortSignal;
   /**
    * Reports up to 1 KiB of JSON, which `get` returns as `progress` while the job is active. Await the promise before
-   * you block the event loop. It never rejects: an invalid value only causes a warning.
+   * you block the event loop. It throws for a value that is too large, or that JSON cannot represent.
    */
   readonly progress: (value: unknown) => Promise<void>;
   /** Runs the job again after this delay of up to 7 days, without counting an attempt. A negative delay means now. */

@@ -31,7 +31,7 @@ export function startWorker<Data>(
   options: WorkOptions<Data>,
 ): QueueWorker {
   checkFunction("the handler passed to work()", handler);
-  checkQueueOptions(queue, "work()", options, OPTIONS);
+  checkQueueOptions("work()", options, OPTIONS);
   const { attempts = limits.attemptsDefault, backoff, onError, onDead, from, order } = options;
   const range = typeof backoff === "function" ? undefined : backoff;
   checkQueueRetries({ attempts, backoff: range });

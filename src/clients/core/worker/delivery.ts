@@ -3,6 +3,7 @@ import {
   changeOfOutput,
   checkChange,
   checkNotInternal,
+  checkPriority,
   checkRecord,
   checkTopicName,
   DEFAULT_TOPIC,
@@ -24,7 +25,8 @@ import {
   withFields,
   type WorkOutput,
 } from "#base";
-import { delayOf, isScheduled, withoutRepeatedDelay } from "../schedule.ts";
+import { jsonText } from "../json-text.ts";
+import { delayOf, isScheduled } from "../schedule.ts";
 import type {
   Delivery,
   OutputOptions,
@@ -270,13 +272,13 @@ class DeliveredRecord implements Delivery {
     if (options !== undefined) checkNames("produce()", options, PRODUCE_OPTIONS);
     const partition = options?.partition;
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
-    const record = this.#recordOf(withoutRepeatedDelay(input, options));
-    const isDelayed =
-      options !== undefined && (isScheduled(options, topic) || options.id !== undefined);
+    const record = this.#recordOf(input);
+    const isDelayed = options !== undefined && isScheduled(options);
     const output = isDelayed
       ? { topic, partition, record, delay: delayOf(options) }
       : { topic, partition, record };
     const priority = options?.priority;
+    checkPriority(priority);
     if (
       partition !== undefined &&
       isPriority(priority) &&
@@ -313,14 +315,13 @@ export function failDelivery(record: Delivery, reason: unknown): void {
 }
 
 function progressText(value: unknown): string {
-  let text: string | undefined;
+  let text: string;
   try {
-    text = JSON.stringify(value);
-  } catch {
-    // The value is circular, or contains a bigint.
-  }
-  if (text === undefined) {
-    throw mustBe("the value passed to progress()", "convertible to JSON", value);
+    text = jsonText(value);
+  } catch (error) {
+    throw rejected(
+      `the value passed to progress() must be convertible to JSON: ${ProglogError.from(error).message}`,
+    );
   }
   const bytes = utf8Length(text);
   if (bytes <= limits.jobProgressBytesMax) return text;

@@ -209,11 +209,11 @@ export class Connection {
       throw misconfigured(`a ${secret} cannot be used with the option "credentials": use "tls"`);
     }
     if (tls !== undefined && credentials !== undefined) {
-      warnings.once(
-        'the option "tls" is ignored, because "credentials" decides whether and how the connection is encrypted: remove one of them',
+      throw misconfigured(
+        'the options "tls" and "credentials" both decide how the connection is encrypted: remove one of them',
       );
     }
-    if (tls === undefined || credentials !== undefined) {
+    if (tls === undefined) {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
       const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());
       this.#open = () => openChannel(address, known, named, plaintextOptions);

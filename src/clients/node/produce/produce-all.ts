@@ -9,6 +9,7 @@ import {
   ALL_PARTITIONS,
   BatchBuilder,
   checkArray,
+  checkOptions,
   decodeBatch,
   DEFAULT_TOPIC,
   describeType,
@@ -29,7 +30,6 @@ import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { notSent } from "../not-sent.ts";
 import { isNotAppended } from "../retry.ts";
-import { warnings } from "../warnings.ts";
 import { withTrace } from "./trace-headers.ts";
 
 /** The records for one topic in a `produceAll` call. */
@@ -178,7 +178,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     checkAppendShape(append);
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
-    warnings.ofAppendOptions("an append in produceAll()", append, FIELDS);
+    checkOptions("an append in produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {

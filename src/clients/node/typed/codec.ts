@@ -1,6 +1,5 @@
-import { describeValue, encodeTexts, invalid } from "#base";
+import { checkOptions, describeValue, encodeTexts, invalid } from "#base";
 import { jsonText, lossyJsonText } from "#clients/core";
-import { warnings } from "../warnings.ts";
 import {
   after,
   checkStandardSchema,
@@ -57,9 +56,12 @@ export function json<Schema extends StandardSchema>(
   options?: JsonOptions,
 ): Codec<InputOf<Schema>, OutputOf<Schema>>;
 export function json(schema?: StandardSchema, options: JsonOptions = {}): Codec<unknown> {
-  if (schema === undefined) return { encode: encodeJson, decode: parse };
+  if (schema === undefined) {
+    if (Object.keys(options).length > 0) throw invalid("the options of json() need a schema");
+    return { encode: encodeJson, decode: parse };
+  }
   checkStandardSchema(schema);
-  warnings.ofOptions("json()", options, JSON_OPTIONS);
+  checkOptions("json()", options, JSON_OPTIONS);
   const form = new StoredForm(schema, options);
   return {
     encode: (value) => after(form.of(value), (stored) => stringify(stored.value)),

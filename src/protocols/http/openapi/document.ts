@@ -158,11 +158,6 @@ const produceResponse = {
       description:
         "With `partition=all` or `priority`: each record's partition, in the same order.",
     },
-    warnings: {
-      type: "array",
-      items: { type: "string" },
-      description: "Why `priority` was ignored.",
-    },
     duplicate: {
       type: "boolean",
       description:
@@ -342,12 +337,6 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
     required: ["offset"],
     properties: {
       offset: described("The record's offset in its partition.", ref("Offset")),
-      warnings: {
-        type: "array",
-        maxItems: apiLimits.jsonWarningsMax,
-        items: { type: "string" },
-        description: "The fields of the request that were ignored.",
-      },
     },
   },
   Error: error,
@@ -463,7 +452,7 @@ const produceRecords = operation("produceRecords", {
     }),
     inQuery(
       "priority",
-      "The priority of the records. If the topic has no priorities, it is ignored, and the response has `warnings`.",
+      "The priority of the records. A topic without priorities accepts only `normal`.",
       { type: "string", enum: ["high", "normal", "low"] },
     ),
     inQuery(

@@ -39,7 +39,7 @@ const post = operation("schedule", {
     inQuery("create", "Create the topic if it does not exist.", { type: "boolean" }),
     inQuery(
       "priority",
-      "The priority of the records. If the topic has no priorities, it is ignored, and the response has `warnings`.",
+      "The priority of the records. A topic without priorities accepts only `normal`.",
       { type: "string", enum: ["high", "normal", "low"] },
     ),
   ],
