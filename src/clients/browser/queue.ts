@@ -9,6 +9,8 @@ export function queuePorts(endpoint: Endpoint): QueuePorts {
   return {
     ...jobPorts(endpoint),
     worker: workerPorts(endpoint),
+    // This client has no `close`.
+    track: (append) => append,
     codecOf(schema) {
       if (schema !== undefined) {
         throw rejected('the browser client has no "schema" option: validate the data yourself');

@@ -24,7 +24,6 @@ import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { AnyConnectOptions } from "./options.ts";
-import { storeBuffered } from "./produce/buffered-records.ts";
 import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
 import { type QueueOptions, queuePorts } from "./queue.ts";
 import { CALL_OPTIONS, Topic } from "./topic.ts";
@@ -200,7 +199,9 @@ export class Client extends Topic implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<readonly AppendResult[]> {
     checkOptions("produceAll()", options, CALL_OPTIONS);
-    return produceAll(this.#calls, appends, options).catch(throwToCaller);
+    return this.#calls.buffered
+      .track(produceAll(this.#calls, appends, options))
+      .catch(throwToCaller);
   }
 
   /** Lists the servers of the cluster, and identifies the leader. */
@@ -213,18 +214,32 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   /**
-   * Shuts down gracefully: closes running consumers, flushes open producers, and then disconnects. It
-   * waits up to two seconds for buffered records, and warns if they are lost. In-flight calls fail with
-   * `CLOSED`.
+   * Shuts down gracefully: closes running consumers, waits for running appends, closes the producers that have buffered
+   * records, and then disconnects. Appends retry for `timeoutMs`, and producers for their `deliveryTimeoutMs`. Other
+   * in-flight calls fail with `CLOSED`.
+   *
+   * @throws The failure of an append or a producer, if records may be lost. The client is closed even then.
    */
-  close(): Promise<void> {
-    const { consumers } = this.#calls;
-    return consumers.areRunning ? consumers.close(() => this.#disconnect()) : this.#disconnect();
+  async close(): Promise<void> {
+    const { consumers, buffered } = this.#calls;
+    if (!consumers.areRunning) return this.#storeAndDisconnect();
+    await consumers.close(() => this.#storeAndDisconnect());
+    // The caller is a handler, so the client stays connected until that has returned.
+    if (consumers.areRunning) await buffered.flush();
+  }
+
+  async #storeAndDisconnect(): Promise<void> {
+    const { buffered } = this.#calls;
+    try {
+      if (!buffered.isEmpty) await buffered.store();
+    } finally {
+      buffered.seal();
+      await this.#disconnect();
+    }
   }
 
   async #disconnect(): Promise<void> {
-    const { connection, counts, unnamed, buffering, plain } = this.#calls;
-    if (buffering.size > 0) await storeBuffered(buffering);
+    const { connection, counts, unnamed, plain } = this.#calls;
     connection.endCalls();
     plain.close();
     counts.close();

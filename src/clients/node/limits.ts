@@ -171,8 +171,6 @@ export const retriesBurstMax = 50;
 export const producerStallMsMin = 3_000;
 /** The total time without a response after which a producer gives up. */
 export const deliveryTimeoutMs = 60_000;
-/** How long a closing client waits for its producers to flush: enough for an election, yet short for a shutdown. */
-export const closeFlushMs = 2_000;
 /** The size at which the client's producer sends a batch. */
 export const producerBatchBytesMax: number = 256 * KiB;
 /** The default size of a producer's buffer of records that are not durable yet. While it is full, `send` waits. */

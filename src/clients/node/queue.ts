@@ -19,6 +19,7 @@ export interface QueueOptions<Input = unknown, Output = Input> extends QueueSett
 export function queuePorts(calls: Calls): QueuePorts {
   return {
     worker: calls.consumers.ports,
+    track: (append) => calls.buffered.track(append),
     codecOf(schema = json()) {
       const codec = codecOf(schema as Codec<never, unknown>);
       return {

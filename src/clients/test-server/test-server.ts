@@ -447,9 +447,12 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
   const closeAll = async (): Promise<void> => {
     closed.abort(new ProglogError("CLOSED", "the test server is closed"));
     await last;
-    for (const each of clients) await closeClient(each, link);
+    const losses: unknown[] = [];
+    for (const each of clients)
+      await closeClient(each, link).catch((error: unknown) => losses.push(error));
     await reader?.close();
     await replicas.close().finally(unlink);
+    if (losses.length > 0) throw losses[0];
   };
   let closing: Promise<void> | undefined;
   const close = (): Promise<void> => (closing ??= closeAll().finally(restoreDate));

@@ -14,6 +14,8 @@ export interface QueuePorts extends JobPorts {
   readonly worker: WorkerPorts;
   /** Returns the codec for the `schema` option, which can be undefined. */
   codecOf(schema: unknown): QueueCodec;
+  /** Makes the client's `close` wait for an append. */
+  track<T>(append: Promise<T>): Promise<T>;
 }
 
 export interface QueueContext {

@@ -101,7 +101,11 @@ export class Queue<Input = unknown, Output = Input> {
    * ```
    */
   add(data: Input, options?: AddOptions & SignalOptions): Promise<AddedJob>;
-  async add(data: Input, ...rest: [(AddOptions & SignalOptions)?]): Promise<AddedJob> {
+  add(data: Input, ...rest: [(AddOptions & SignalOptions)?]): Promise<AddedJob> {
+    return this.#queue.ports.track(this.#add(data, rest));
+  }
+
+  async #add(data: Input, rest: [(AddOptions & SignalOptions)?]): Promise<AddedJob> {
     const queue = this.#queue;
     const [options = {}] = rest;
     checkNotNamed(data, rest, ADD_OPTIONS);
@@ -125,7 +129,11 @@ export class Queue<Input = unknown, Output = Input> {
    * await mail.addAll([{ data: { to: "ada" }, priority: "high" }, { data: { to: "alan" } }]);
    * ```
    */
-  async addAll(jobs: readonly NewJob<Input>[], options: SignalOptions = {}): Promise<AddedJob[]> {
+  addAll(jobs: readonly NewJob<Input>[], options: SignalOptions = {}): Promise<AddedJob[]> {
+    return this.#queue.ports.track(this.#addAll(jobs, options));
+  }
+
+  async #addAll(jobs: readonly NewJob<Input>[], options: SignalOptions): Promise<AddedJob[]> {
     const queue = this.#queue;
     const added: AddedJob[] = [];
     let changes: NewChange[] = [];
@@ -342,7 +350,15 @@ export class Queue<Input = unknown, Output = Input> {
    * await reports.schedule("nightly", { kind: "sales" }, { cron: "0 3 * * *", overlap: "skip" });
    * ```
    */
-  async schedule(
+  schedule(
+    id: string,
+    data: Input,
+    options: QueueScheduleOptions & SignalOptions,
+  ): Promise<{ readonly id: string; readonly nextAt: Date }> {
+    return this.#queue.ports.track(this.#schedule(id, data, options));
+  }
+
+  async #schedule(
     id: string,
     data: Input,
     options: QueueScheduleOptions & SignalOptions,
