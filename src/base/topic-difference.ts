@@ -2,8 +2,9 @@ import { storedSettings } from "./compaction/settings.ts";
 import type { TopicInfo } from "./gen/messages.ts";
 import { printable } from "./printable.ts";
 import { asksForPriorities } from "./priorities.ts";
+import { keepsUnfinished } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
-import { EFFECTIVE_SETTINGS, ERASED_RECORDS, skipsErased } from "./topic-settings.ts";
+import { EFFECTIVE_SETTINGS, ERASED_RECORDS, retentionOf, skipsErased } from "./topic-settings.ts";
 
 /** The most differences that one warning lists, and the most characters of each name and value. */
 const DIFFERENCES_MAX = 10;
@@ -20,7 +21,7 @@ export function statesTopicSettings({ partitions = 0, settings }: RequestedTopic
   return partitions > 0 || Object.keys(settings).length > 0;
 }
 
-/** The warning for a request to create `topic` if it is missing. Undefined if the topic has what was requested. */
+/** Says how `topic` differs from a request to create it. Undefined if the topic has what was requested. */
 export function topicDifference(
   { partitions = 0, settings }: RequestedTopic,
   topic: TopicInfo,
@@ -44,6 +45,18 @@ export function topicDifference(
     ? "Only a new topic can get priorities"
     : "To change it, use changeTopic() or proglog topic set";
   return `the topic "${topic.name}" already exists and was not changed: ${differences.join(", ")}. ${remedy}`;
+}
+
+/** Whether the topic's retention deletes records that a topic with the requested settings would keep. */
+export function deletesMore({ settings }: RequestedTopic, topic: TopicInfo): boolean {
+  const present = storedSettings(topic);
+  const requested = { ...present, ...settings };
+  const lacksKeep = keepsUnfinished(requested) && !keepsUnfinished(present);
+  return (["retentionMs", "retentionBytes"] as const).some((name) => {
+    const limit = retentionOf(present)[name];
+    const wanted = retentionOf(requested)[name];
+    return limit >= 0 && (lacksKeep || wanted < 0 || wanted > limit);
+  });
 }
 
 /** A setting's value or default, in a spelling that is equal for equivalent values. */

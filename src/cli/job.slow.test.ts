@@ -73,10 +73,11 @@ test("job add creates a queue on request, whose worker gets the data, id, priori
   ]);
 });
 
-test("job add keeps the text of the data, and warns if the topic has no priorities", async () => {
+test("job add keeps the text of the data, and rejects a priority if the topic has none", async () => {
   await using server = await startTestServer({ topics: ["mail"] });
-  const { stderr } = await cliOf(server).run("job add --data 12345678901234567891 --priority high");
-  assert.match(stderr, /"priority" is ignored/);
+  const { stderr } = await cliOf(server).run("job add --data 1 --priority high");
+  assert.match(stderr, /has no priorities/);
+  await cliOf(server).out("job add --data 12345678901234567891");
   assert.equal((await server.client().topic("mail").read(0)).text(), "12345678901234567891");
 });
 

@@ -178,8 +178,8 @@ for (const kind of ["node", "browser"] as const) {
 
   test(`${kind}: a mistake or an abort fails only its own call`, async (t) => {
     const { jobs, drain, stateOf } = await start(t, kind);
-    const warnings = warningsOf(t);
     const mistakes = [
+      { removeOnComplete: true },
       { id: "a" },
       { cron: "* * * * *" },
       { expectedOffset: 0 },
@@ -195,10 +195,9 @@ for (const kind of ["node", "browser"] as const) {
       assert.rejects(jobs.produce(JOB, { jobId: "bad", signal: AbortSignal.abort() }), {
         code: "CANCELLED",
       }),
-      jobs.produce(JOB, { jobId: 0, removeOnComplete: true } as never),
+      jobs.produce(JOB, { jobId: 0 }),
     ]);
     await jobs.produce(JOB, { jobId: null } as never);
-    assert.match(warnings(), /removeOnComplete/);
     const waited = jobs.waitForJob(GROUP, { jobId: 0 });
     await assert.rejects(jobs.waitForJob(GROUP, { receipt: "x.y" }), /"receipt" must be/);
     assert.deepEqual(await drain(), ["0", undefined]);
@@ -383,8 +382,8 @@ test("frequent jobs share a stream, which reports errors, breaks and timeouts", 
   assert.equal(opened.callCount(), 3);
 });
 
-test("a group that stays missing causes a warning, as does jobId in the default topic", async (t) => {
-  const { client, jobs, drain } = await start(t, "node");
+test("a group that stays missing causes a warning", async (t) => {
+  const { jobs, drain } = await start(t, "node");
   const job = await jobs.produce(JOB);
   let nowMs = performance.now();
   t.mock.method(performance, "now", () => nowMs);
@@ -395,8 +394,6 @@ test("a group that stays missing causes a warning, as does jobId in the default 
   nowMs += MISSING_GROUP_WARNING_MS + 1;
   for (const group of [GROUP, "typo"]) await jobs.jobState(group, job);
   assert.match(warnings(), /^the group "typo" does not exist.*$/);
-  await client.produce(JOB, { jobId: "a" });
-  assert.match(warnings(), /"default" does not support "jobId"/);
 });
 
 test("typed jobs follow the test server's clock, and clear() frees their ids", async () => {

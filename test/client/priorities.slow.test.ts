@@ -165,23 +165,32 @@ test("calls keep their order and their bytes while the topic is looked up", asyn
   assert.deepEqual(bytes, [1, 2, 3]);
 });
 
-test("another topic or value only warns, also after another client has recreated the topic", async (t) => {
-  const { client, web, warnings, post } = await start(t);
-  await client.topic("jobs").produce(JOB, { priority: 1 as never });
-  assert.match(warnings.pop() ?? "", /use "high", "normal" or "low"/);
+test("another topic or value is rejected, also after another client has recreated the topic", async (t) => {
+  const { client, web, post } = await start(t);
+  await assert.rejects(
+    client.topic("jobs").produce(JOB, { priority: 1 as never }),
+    /"high", "normal" or "low"/,
+  );
   await client.topic("jobs").produce(JOB, HIGH);
-  assert.deepEqual(await countsIn(client), [1, 1, 0]);
+  assert.deepEqual(await countsIn(client), [0, 1, 0]);
   await web.deleteTopic("jobs");
-  await web.topic("jobs", { create: true }).produce(JOB, HIGH);
-  await client.topic("jobs").produce(JOB, HIGH);
-  warnings.push(
-    String((await post("/v1/records?topic=jobs&priority=high", { value: "x" }))["warnings"]),
-  );
-  assert.equal(
-    warnings.filter((text) => /has no priorities.*priorities: true/.test(text)).length,
-    3,
-  );
-  assert.deepEqual(await countsIn(client), [3]);
+  await assert.rejects(web.topic("jobs", { create: true }).produce(JOB, HIGH), {
+    code: "UNKNOWN_LOG",
+  });
+  await web.topic("jobs", { create: true }).produce(JOB, { priority: "normal" });
+  const lacks = { code: "INVALID_ARGUMENT", message: /has no priorities.*priorities: true/ };
+  await assert.rejects(web.topic("jobs").produce(JOB, HIGH), lacks);
+  await assert.rejects(client.topic("jobs").produce(JOB, HIGH), lacks);
+  await using producer = client.topic("jobs").producer();
+  await assert.rejects(producer.send(JOB, HIGH), lacks);
+  assert.throws(() => producer.trySend(JOB, HIGH), lacks);
+  const bodies = { records: JOB, schedule: { changes: [{ record: JOB, job_id: "a" }] } };
+  for (const [route, body] of Object.entries(bodies)) {
+    const path = `/v1/${route}?topic=jobs&priority=`;
+    assert.match(JSON.stringify(await post(`${path}high`, body)), lacks.message);
+    assert.match(JSON.stringify(await post(`${path}1`, body)), /priority must be/);
+  }
+  assert.deepEqual(await countsIn(client), [1]);
 });
 
 test("outputs, delays, schedules and redrives keep their priority", async () => {

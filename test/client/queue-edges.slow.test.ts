@@ -74,8 +74,8 @@ test("an existing topic is never changed, and options that it contradicts are re
   const plain = await client.queue("plain");
   assert.equal(warnings.join(), "");
   await server.idle();
-  const { id } = await plain.add(1, { priority: "high" });
-  await assert.rejects(server.idle(), /"priority" is ignored/);
+  await assert.rejects(plain.add(1, { priority: "high" }), /has no priorities/);
+  const { id } = await plain.add(1, { priority: "normal" });
   plain.work(() => undefined);
   assert.equal((await plain.wait(id)).state, "finished");
 });
@@ -128,9 +128,8 @@ test("a client with only produce adds jobs, and one with only consume handles th
 });
 
 for (const kind of ["node", "browser"] as const) {
-  test(`${kind}: BullMQ's habits throw or warn with the equivalent`, async (t) => {
+  test(`${kind}: BullMQ's habits throw with the equivalent`, async () => {
     await using server = await startTestServer({ failOnError: true });
-    const warnings = warningsIn(t);
     const client = kind === "node" ? server.client() : browser.connect(server.httpUrl);
     const queue = await client.queue("mail");
     const loose = queue as unknown as Record<keyof Queue, (...given: unknown[]) => unknown>;
@@ -151,6 +150,8 @@ for (const kind of ["node", "browser"] as const) {
       ["add", [mail, { dealyMs: 1 }], /Did you mean "delayMs"/],
       ["add", [mail, { id: "proglog:0:1" }], /reserved/],
       ["add", [mail, { id: "" }], /id must be a string of 1 to 256 bytes/],
+      ["add", [mail, { removeOnComplete: true }], /"removeOnComplete".*retention/],
+      ["work", [() => undefined, { from: "end" }], /use cancelAll/],
       ["add", [undefined], /JSON cannot represent/],
       ["addAll", [[{ data: mail }, { name: "welcome", data: mail }]], /jobs have no name/],
       ["addAll", [[mail]], /takes \[\{ data, \.\.\.options \}\]/],
@@ -166,12 +167,6 @@ for (const kind of ["node", "browser"] as const) {
     }
     await assert.rejects(client.queue("mail", { attempts: 3 } as never), /to work\(\)/);
     assert.deepEqual(await queue.counts(), NONE);
-    // The warning comes once, but each test must fail.
-    for (let round = 0; round < 2; round++) {
-      await loose.add(mail, { removeOnComplete: true });
-      await assert.rejects(server.idle(), /ignores the option "removeOnComplete".*retention/);
-    }
-    assert.equal(warnings.length, 1);
   });
 
   test(`${kind}: a queue and its worker outlast clear()`, async () => {
@@ -311,14 +306,12 @@ test("a job that keeps losing its lease dies, even with unlimited attempts", asy
   assert.match(String(error), /the lease expired/);
 });
 
-test("errors in progress, backoff and onDead are reported, and onDead can close its worker", async (t) => {
+test("errors in backoff and onDead are reported, and onDead can close its worker", async () => {
   await using server = await startTestServer({ clock: "manual" });
-  const warnings = warningsIn(t);
   const queue = await server.client().queue("mail");
   const errors: string[] = [];
   const worker = queue.work(
-    async (job) => {
-      await job.progress("x".repeat(2_000));
+    () => {
       throw new Error("handler");
     },
     {
@@ -335,7 +328,6 @@ test("errors in progress, backoff and onDead are reported, and onDead can close 
   await server.advance(1_000);
   await worker.done;
   assert.match(errors.join(), /^the result of backoff\(\) must be .*NaN,handler,.*handler,onDead$/);
-  assert.match(warnings.join(), /progress is ignored/);
 });
 
 test("the first worker chooses the order of a new queue", async () => {

@@ -27,7 +27,11 @@ for (const kind of ["node", "browser"]) {
     await client.createTopic("prices", { compact: true, retention: { ms: 5_000 } });
     for (const same of [
       { compact: true, partitions: 1, retention: { ms: 5_000 } },
+<<<<<<< HEAD
       { retention: { bytes: Infinity }, settings: { "retention.unfinished": "workers" } },
+=======
+      { retention: { bytes: Infinity } },
+>>>>>>> 416e9b066 (Test rejected input and closing, and check the retention of an existing topic)
       { settings: { "cleanup.policy": "delete, compact", "erased.records": "skip" } },
     ]) {
       await client.createTopic("prices", { ...same, ifMissing: true });
@@ -42,6 +46,31 @@ for (const kind of ["node", "browser"]) {
     assert.deepEqual((await client.describeTopic("mails")).settings, {});
   });
 
+  test(`${kind}: ifMissing rejects if the topic deletes records that the request would keep`, async (t) => {
+    await using server = await startTestServer();
+    const client = kind === "node" ? server.client() : connectPage(server.httpUrl);
+    warningsIn(t);
+    await client.createTopic("short", { retention: { ms: 5_000 } });
+    for (const more of [
+      KEEP,
+      { retention: { ms: 6_000 } },
+      { retention: { ms: Infinity } },
+      { compact: true },
+    ]) {
+      await assert.rejects(client.createTopic("short", { ...more, ifMissing: true }), {
+        code: "TOPIC_EXISTS",
+        message: /instead of.*changeTopic/,
+      });
+    }
+    await client.createTopic("short", { retention: { ms: 4_000 }, partitions: 2, ifMissing: true });
+    const response = await fetch(`${server.httpUrl}/v1/topics?topic=short`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ if_missing: true, settings: { "retention.ms": "6000" } }),
+    });
+    assert.match(await response.text(), /TOPIC_EXISTS.*5000 instead of 6000/);
+  });
+
   test(`${kind}: createGroup adds no member, and leaves an existing group unchanged`, async (t) => {
     await using server = await startTestServer({ topics: ["mails"] });
     const client = kind === "node" ? server.client() : connectPage(server.httpUrl);
@@ -52,8 +81,10 @@ for (const kind of ["node", "browser"]) {
     await client.topic(topic).produce({ value: "after" });
     await client.createGroup("g", { topic, from: [7, 7] });
     assert.equal(warnings.join(), "");
-    await client.createGroup("g", { topic, from: "end", order: "key" });
-    assert.match(warnings.join(), /uses the ordering mode "none", not "key"/);
+    await assert.rejects(
+      client.createGroup("g", { topic, from: "end", order: "key" }),
+      /uses the ordering mode "none", not "key"/,
+    );
     const { members, lagRecords } = await client.describeGroup("g");
     assert.deepEqual([members, lagRecords], [[], 1]);
     const seen: string[] = [];

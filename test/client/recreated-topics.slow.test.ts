@@ -10,9 +10,12 @@ import { startServer } from "../support/server.ts";
 import { postWork, resultOf } from "../support/work-calls.ts";
 
 const HIGH = { priority: "high" } as const;
+const NORMAL = { priority: "normal" } as const;
 const ALL = { partition: "all" } as const;
 /** Of three ordinary partitions, this key has the first. */
 const JOB = { key: "f", value: "job" };
+
+const LACKS = { code: "INVALID_ARGUMENT", message: /has no priorities/ };
 
 type Append = () => Promise<unknown>;
 
@@ -24,8 +27,6 @@ async function start(t: TestContext) {
   const other = connect(rpcAddress);
   const node = connect(rpcAddress);
   t.after(() => Promise.all([other.close(), node.close()]));
-  t.mock.method(process, "emitWarning", () => undefined);
-  t.mock.method(console, "warn", () => undefined);
   const recreate = async (name: string, options: Parameters<Client["createTopic"]>[1]) => {
     await other.deleteTopic(name);
     await other.createTopic(name, options);
@@ -56,19 +57,19 @@ test("each way to append follows a topic that is recreated with or without prior
   for (const [name, open] of Object.entries(ways)) {
     await other.createTopic(name);
     const append = await open(name);
-    for (let count = 0; count < 12; count++) await append();
+    await assert.rejects(append(), LACKS, name);
     await recreate(name, { priorities: true });
     await append();
     assert.deepEqual(await countsIn(name), [0, 1, 0], name);
     await recreate(name, {});
-    await append();
-    assert.deepEqual(await countsIn(name), [1], name);
+    await assert.rejects(append(), LACKS, name);
+    assert.deepEqual(await countsIn(name), [0], name);
 
     await recreate(name, { priorities: true });
     await append();
     await recreate(name, { partitions: 3 });
-    await append();
-    assert.deepEqual(await countsIn(name), [1, 0, 0], name);
+    await assert.rejects(append(), LACKS, name);
+    assert.deepEqual(await countsIn(name), [0, 0, 0], name);
   }
 });
 
@@ -80,18 +81,24 @@ for (const partition of [undefined, "all"] as const) {
       const topic = partition === undefined ? node.topic("jobs") : node.topic("jobs", ALL);
       await using producer = topic.producer({ compression, batchBytesMax: 200 });
       await (
-        await producer.send(JOB, HIGH)
+        await producer.send(JOB)
       ).ack;
       const priorities = [undefined, "high", "low", "normal"] as const;
       const values = Array.from({ length: 60 }, (_, at) => at);
       for (const options of [{ priorities: true }, { partitions: 3 }, { priorities: true }, {}]) {
         await recreate("jobs", options);
-        const sent = values.map((at) =>
-          producer.trySend(
-            { key: JOB.key, value: String(at) },
-            { priority: priorities[(at + 1) % 4] },
-          ),
-        );
+        // Only `send` can find out that the topic has got priorities. Records that were accepted are never dropped.
+        const sent = [
+          await producer.send({ key: JOB.key, value: "0" }, HIGH),
+          ...values
+            .slice(1)
+            .map((at) =>
+              producer.trySend(
+                { key: JOB.key, value: String(at) },
+                { priority: priorities[(at + 1) % 4] },
+              ),
+            ),
+        ];
         await producer.flush();
         const expected = values.map((at) => ("priorities" in options ? [1, 2, 0, 0][at % 4] : 0));
         const stored: number[][] = [[], [], []];
@@ -150,10 +157,10 @@ test("a producer fails if a recreation makes a record's partition contradict its
   await other.createTopic("jobs", { partitions: 3 });
   await using producer = node.topic("jobs", { partition: 2 }).producer();
   await (
-    await producer.send(JOB, HIGH)
+    await producer.send(JOB, NORMAL)
   ).ack;
   await recreate("jobs", { priorities: true });
-  producer.trySend(JOB, HIGH);
+  producer.trySend(JOB, NORMAL);
   await assert.rejects(producer.flush(), { code: "UNKNOWN_LOG", notAppended: true });
   assert.deepEqual(await countsIn("jobs"), [0, 0, 0]);
 });
@@ -164,11 +171,11 @@ test("a producer with expectOffset() fails instead of moving its records", async
     const name = `jobs-${offset}`;
     await other.createTopic(name);
     await using producer = node.topic(name).producer();
-    await producer.send(JOB, HIGH);
+    await producer.send(JOB, NORMAL);
     await producer.flush();
     await recreate(name, { priorities: true });
     producer.expectOffset(offset);
-    producer.trySend(JOB, HIGH);
+    producer.trySend(JOB, NORMAL);
     await assert.rejects(producer.flush(), { code, notAppended: true });
     assert.deepEqual(await countsIn(name), [0, 0, 0]);
   }
@@ -198,7 +205,7 @@ test("a waiting result with outputs for the old topic is dropped, and that costs
   assert.equal(leases[0]?.attempt, 1);
 });
 
-test("a worker's outputs follow a recreated topic, and that costs no attempt", async (t) => {
+test("a worker's outputs follow a recreated topic, and fail only their record if it has no priorities", async (t) => {
   const { other, node, web, recreate, countsIn } = await start(t);
   for (const [kind, client] of Object.entries({ node, web })) {
     for (const hasId of [false, true]) {
@@ -206,11 +213,13 @@ test("a worker's outputs follow a recreated topic, and that costs no attempt", a
       const source = `${name}-source`;
       await Promise.all([other.createTopic(name), other.createTopic(source)]);
       let runs = 0;
+      const errors: string[] = [];
+      const onError = (error: Error) => void errors.push(error.message);
       const forward = async (): Promise<void> => {
         await other.topic(source).produce(JOB);
         await client
           .topic(source)
-          .consumer("forwarder", { follow: false })
+          .consumer("forwarder", { follow: false, attempts: 1, onError })
           .run((record) => {
             runs += 1;
             record.produce(name, JOB, hasId ? { ...HIGH, jobId: runs } : HIGH);
@@ -222,7 +231,8 @@ test("a worker's outputs follow a recreated topic, and that costs no attempt", a
       assert.deepEqual(await countsIn(name), [0, 1, 0], name);
       await recreate(name, { partitions: 3 });
       await forward();
-      assert.deepEqual([await countsIn(name), runs], [[1, 0, 0], 3], name);
+      assert.deepEqual([await countsIn(name), runs], [[0, 0, 0], 3], name);
+      assert.equal(errors.filter((text) => LACKS.message.test(text)).length, 2, errors.join());
     }
   }
 });

@@ -15,10 +15,6 @@ test("traps of the clients", async (t) => {
   const { rpcAddress } = await cluster.untilLed();
   await using client = connect(rpcAddress);
   const page = connectHttp(`http://${rpcAddress}`);
-  const warned = [
-    t.mock.method(process, "emitWarning", () => undefined),
-    t.mock.method(console, "warn", () => undefined),
-  ];
   const topicsOf = async (name: string) => {
     await client.createTopic(name);
     const all = { partition: "all" } as const;
@@ -63,7 +59,7 @@ test("traps of the clients", async (t) => {
       () => wholeOfPage.produceAll([{ value }], delay),
     ];
     for (const call of calls) {
-      const refusal = { code: "INVALID_ARGUMENT", message: /\{ delayMs \}/ };
+      const refusal = { code: "INVALID_ARGUMENT", message: /delayMs/ };
       await assert.rejects(async () => call(), refusal, String(call));
     }
     const at = Math.floor((Date.now() + DAY_MS) / 1000);
@@ -73,34 +69,21 @@ test("traps of the clients", async (t) => {
     assert.equal(await endOf("early"), 0);
   });
 
-  await t.test("what delays nothing is appended", async () => {
+  await t.test("an undefined delay is no delay", async () => {
     const topics = await topicsOf("now");
-    const record = { value, at: Date.now() - 1, delay: 0, delayReason: "rain" };
     for (const topic of topics) {
-      await topic.produce(record, { delay: 0 } as object);
       const answer = await topic.produce({ value }, { delayMs: undefined });
       assert.deepEqual([answer.id, answer.duplicate, "offset" in answer], ["", false, true]);
       assert.ok(answer.at instanceof Date);
     }
-    assert.equal(await endOf("now"), 2 * topics.length);
-    assert.ok("offset" in (await client.produce({ value }, { id: "default has none" })));
-    assert.ok("offset" in (await topics[0].produce({ value }, { id: 42 } as object)));
+    assert.equal(await endOf("now"), topics.length);
   });
 
-  await t.test("a record may repeat the time of its options, which may inherit it", async () => {
-    const topics = await topicsOf("repeated");
-    const job = { value: Uint8Array.of(1), at: new Date(Date.now() + DAY_MS), delayMs: DAY_MS };
+  await t.test("options may inherit their delay", async () => {
     const inherited = Object.create({ delayMs: DAY_MS }) as { delayMs: number };
-    for (const topic of topics) {
-      assert.deepEqual((await topic.produce(job, { at: job.at })).at, job.at);
-      await assert.rejects(topic.produce(job, { id: "a" }), /would be ignored/);
-      assert.ok((await topic.produce({ value }, inherited)).at >= job.at);
-    }
-    await topics[0].produce({ value });
-    await topics[0]
-      .consumer("g", { follow: false, attempts: 1 })
-      .run((record) => record.produce("repeated", job, { delayMs: job.delayMs }));
-    assert.equal((await client.delayed("repeated")).count, 2 * topics.length + 1);
+    const topics = await topicsOf("inherited");
+    for (const topic of topics) await topic.produce({ value }, inherited);
+    assert.equal((await client.delayed("inherited")).count, topics.length);
   });
 
   await t.test("an id without a delay replaces the pending record", async () => {
@@ -108,24 +91,19 @@ test("traps of the clients", async (t) => {
     for (const [at, topic] of topics.entries()) {
       await topic.produce({ value }, { id: "bill", delayMs: DAY_MS });
       await assert.rejects(topic.produce({ value }, { id: "bill", delay: 1 } as object), /delayMs/);
-      await topic.produce({ value }, { id: "bill", delay: 0 } as object);
+      await topic.produce({ value }, { id: "bill" });
       await until(async () => (await endOf("reminders")) === at + 1, "it is not released");
       assert.equal((await client.delayed("reminders")).count, 0);
     }
   });
 
-  await t.test("an abbreviated zone gets a warning", async () => {
-    const [own, , ofPage] = await topicsOf("zones");
-    for (const timeZone of ["UTC", "Europe/London", "BST"]) {
-      for (const topic of [own, ofPage]) {
-        await topic.produce({ value }, { id: "daily", cron: "@daily", timeZone });
-      }
+  await t.test("an ambiguous abbreviation of a time zone is rejected", async () => {
+    for (const topic of await topicsOf("zones")) {
+      const schedule = (timeZone: string) =>
+        topic.produce({ value }, { id: "daily", cron: "@daily", timeZone });
+      for (const timeZone of ["UTC", "CET", "Europe/London"]) await schedule(timeZone);
+      for (const timeZone of ["BST", "est"]) await assert.rejects(schedule(timeZone), /ambiguous/);
     }
-    const texts = warned.flatMap(({ mock }) => mock.calls.map((call) => String(call.arguments[0])));
-    const meant = texts.flatMap(
-      (text) => /ambiguous, and is interpreted as (\S+):/.exec(text)?.[1] ?? [],
-    );
-    assert.deepEqual(meant, ["Asia/Dhaka", "Asia/Dhaka"]);
   });
 
   await t.test("the command line prints the time of a delayed record in JSON", async () => {

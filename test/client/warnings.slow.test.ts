@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, mock, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { credentials } from "@grpc/grpc-js";
 import { foregroundClock } from "../../src/base/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
-import { type Client, connect } from "../../src/clients/node/index.ts";
+import { type Client } from "../../src/clients/node/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
@@ -73,40 +72,6 @@ describe("warnings", () => {
     });
   }
 
-  test("typed() warns of a record that it stores as a value", async () => {
-    const record = { key: "ada", value: 1 };
-    const intended = await warningsOf(async (client) => {
-      await client.typed().produce(record, { key: null });
-      await client.typed().produce({ ...record, unit: "kg" });
-      await client.typed({ encode: () => Buffer.of(1), decode: () => record }).produce(record);
-    });
-    assert.deepEqual(intended, []);
-    const mistaken = await warningsOf(async (client) => {
-      const { offset } = await client.typed().produce(record);
-      assert.deepEqual((await client.read(offset)).json(), record);
-    });
-    assert.match(mistaken.join(), /use produce\(value, \{ key \}\)/);
-  });
-
-  test("a timestamp in seconds gets a warning, unless the record is a copy", async () => {
-    const record = { value: "x", timestampMs: 1_767_225_600 };
-    const copy = { ...record, offset: 7 };
-    assert.deepEqual(await warningsOf((client) => client.produce(copy)), []);
-    const seen = await warningsOf((client) => client.produce(record));
-    assert.match(seen.join(), /^timestampMs is 1767225600, which looks like seconds/);
-  });
-
-  test("credentials replace tls, with a warning", async () => {
-    const own = { credentials: credentials.createInsecure() };
-    const warningsWith = (options: object): Promise<string[]> =>
-      warningsOf(async () => {
-        await using client = connect(server.address, options);
-        await client.offsets();
-      });
-    assert.deepEqual(await warningsWith(own), []);
-    assert.match((await warningsWith({ ...own, tls: {} })).join(), /^the option "tls" is ignored/);
-  });
-
   test("the topic of connect has two names, and warns too", async () => {
     for (const option of ["topic", "log"]) {
       const name = `option-${option}`;
@@ -152,37 +117,15 @@ describe("warnings", () => {
     assert.equal(await lookupsAfter("unstated"), 1);
   });
 
-  test("ignored fields and options are named once, with the nearest right one", async () => {
-    const seen = await warningsOf(async (client) => {
-      await using producer = client.producer({ lingerms: 1 } as object);
-      for (let round = 0; round < 2; round++) {
-        await assert.rejects(client.produce({ vaule: "x" } as never), { code: "INVALID_ARGUMENT" });
-        await client.produce({ value: "x", timestamp: 5 } as never);
-        await producer.send(
-          { value: "x", partition: 1, other: undefined } as never,
-          { topik: "a" } as object,
-        );
-      }
-      // The fields of a record that was read are no mistake.
-      await producer.send(await client.read(0));
-    });
-    const expected = [
-      /"lingerms".*"lingerMs"\?/,
-      /"vaule".*"value"\?/,
-      /"timestamp".*"timestampMs"\?/,
-      /"topik".*"topic"\?/,
-      /"partition".*client\.topic/,
-    ];
-    assert.equal(seen.length, expected.length, seen.join("\n"));
-    for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
-  });
-
   test("a retention of 0 is reported for each topic, and unlimited is not", async () => {
     const seen = await warningsOf(async (client) => {
-      await client.createTopic("zero-a", { retention: { ms: 0, bytes: 30 } });
+      await client.createTopic("zero-a", {
+        retention: { bytes: 30 },
+        settings: { "retention.ms": "0" },
+      });
       await client.createTopic("zero-b", { retention: { ms: 30 } });
       await client.changeTopic("zero-b", { settings: { "retention.ms": " 00" } });
-      await client.changeTopic("zero-b", { retention: { bytes: 0 } });
+      await client.changeTopic("zero-b", { settings: { "retention.bytes": "0" } });
       await client.changeTopic("zero-b", {
         retention: { ms: "unlimited" },
         settings: { "retention.bytes": "unlimited" },
@@ -215,7 +158,7 @@ describe("warnings", () => {
 
   test("openLog takes headers as an object, reads text and JSON, and warns alike", async (t) => {
     const seen = await warningsOf(async () => {
-      await using log = await openLog(makeFolder(t), { fsync: false, retentionMS: 1 } as object);
+      await using log = await openLog(makeFolder(t), { fsync: false });
       await log.createTopic("split-visits", { partitions: 2 });
       const second = log.topic("split-visits", { partition: 1 });
       const headers = { kind: "a", none: null, absent: undefined };
@@ -243,14 +186,10 @@ describe("warnings", () => {
         );
       }
       for (let round = 0; round < 2; round++) {
-        await log.topic("split-visits").append([{ value: "x", kye: "k" } as never]);
+        await log.topic("split-visits").append([{ value: "x" }]);
       }
     });
-    const expected = [
-      /"retentionMS".*"retentionMs"\?/,
-      /"split-visits" has 2 partitions/,
-      /"kye".*"key"\?/,
-    ];
+    const expected = [/"split-visits" has 2 partitions/];
     assert.equal(seen.length, expected.length, seen.join("\n"));
     for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
   });

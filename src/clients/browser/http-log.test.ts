@@ -107,11 +107,9 @@ describe("records in a web page", () => {
       });
     }));
 
-  test("an unknown option is a warning with a URL, and an error without one", (t) => {
-    const warn = t.mock.method(console, "warn", () => undefined);
+  test("an unknown option is an error, with or without a URL", () => {
     const misspelt = { attempts: 5 } as BrowserOptions;
-    connect("http://127.0.0.1:1", misspelt);
-    assert.match(String(warn.mock.calls[0]?.arguments[0]), /has no option "attempts"/);
+    assert.throws(() => connect("http://127.0.0.1:1", misspelt), /has no option "attempts"/);
     assert.throws(() => connect(misspelt), { code: "INVALID_ARGUMENT" });
     assert.throws(() => connect(undefined as unknown as string), { code: "INVALID_ARGUMENT" });
   });

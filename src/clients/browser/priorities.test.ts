@@ -11,11 +11,10 @@ const ADDRESS = "http://127.0.0.1:1";
 /** A client that has looked up the topic `jobs`. Time stands still, so that the result does not expire. */
 async function informedClient(t: TestContext) {
   t.mock.method(performance, "now", () => 0);
-  t.mock.method(console, "warn", () => undefined);
   const topic = { settings: {}, partitions: [] };
   const endpoint = new Endpoint(ADDRESS, { fetch: () => Promise.resolve(Response.json(topic)) });
   const topics = prioritiesOf(endpoint);
-  await topics.withPartition({ topic: "jobs" }, { priority: "high" }, () => undefined);
+  await topics.withPartition({ topic: "jobs" }, { priority: "normal" }, () => undefined);
   const isKnown = (): boolean => topics.known("jobs", "high") !== undefined;
   assert.ok(isKnown());
   return { endpoint, isKnown };
@@ -43,7 +42,7 @@ for (const kind of ["query parameter", "field"]) {
     const topics = prioritiesOf((await informedClient(t)).endpoint);
     const assumptions: unknown[] = [];
     for (let count = 0; count < 2; count++) {
-      await topics.withPartition({ topic: "jobs" }, { priority: "high" }, (_, assumption) => {
+      await topics.withPartition({ topic: "jobs" }, { priority: "normal" }, (_, assumption) => {
         assumptions.push(assumption);
         if (assumption !== undefined) throw invalid(`unknown ${kind} "assumes_priorities"`);
       });

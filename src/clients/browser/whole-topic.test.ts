@@ -92,7 +92,10 @@ describe("topics in a web page", () => {
     const warn = t.mock.method(console, "warn", () => undefined);
     const sent = t.mock.fn(fetch);
     const client = connect(server.httpUrl, { fetch: sent });
-    await client.createTopic("zero", { retention: { ms: 0, bytes: 30 } });
+    await client.createTopic("zero", {
+      retention: { bytes: 30 },
+      settings: { "retention.ms": "0" },
+    });
     await client.changeTopic("zero", {
       retention: { ms: "unlimited" },
       settings: { "retention.bytes": "unlimited" },
@@ -108,7 +111,7 @@ describe("topics in a web page", () => {
     );
   });
 
-  test("partition 0 of several and ignored fields are reported once", async (t) => {
+  test("partition 0 of several is reported once", async (t) => {
     const warn = t.mock.method(console, "warn", () => undefined);
     await log.createTopic("several", { partitions: 2 });
     await log.topic("several", { partition: 0 }).produce({ value: "x", headers: { trace: "7" } });
@@ -118,11 +121,11 @@ describe("topics in a web page", () => {
     assert.equal((await log.read(0)).topic, "default");
     assert.equal(warn.mock.callCount(), 0);
     for (let n = 0; n < 2; n++) {
-      await log.topic("several").produce({ value: "x", timestamp: 1 } as never);
+      await log.topic("several").produce({ value: "x" });
     }
     const said = warn.mock.calls.map((call) => String(call.arguments[0]));
-    assert.equal(said.length, 2);
-    assert.match(said.join("\n"), /"timestamp".*Did you mean "timestampMs"[^]*2 partitions.*"all"/);
+    assert.equal(said.length, 1);
+    assert.match(said.join("\n"), /2 partitions.*"all"/);
     await assert.rejects(log.produce({ value: "x", headers: new Map() as never }), /plain object/);
   });
 

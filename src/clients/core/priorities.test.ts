@@ -10,7 +10,6 @@ import {
   ProglogError,
   unknownPartition,
 } from "#base";
-import type { Warnings } from "#base";
 import { PriorityTopics } from "./priorities.ts";
 
 /** A client whose lookups of the topic `jobs` end when the test ends them. */
@@ -19,7 +18,6 @@ function clientOf(t: TestContext) {
   t.mock.method(performance, "now", () => world.nowMs);
   const lookups: Deferred<boolean>[] = [];
   const topics = new PriorityTopics({
-    warnings: { once: () => undefined } as unknown as Warnings,
     hasPriorities: () => {
       const lookup = new Deferred<boolean>();
       lookups.push(lookup);
@@ -99,9 +97,8 @@ test("an append that misses its partition looks the topic up again", async (t) =
     return { produce: () => (to === undefined ? Promise.resolve({}) : Promise.reject(missing)) };
   });
   await nextTurn();
-  await respond(false);
-  await produced;
-  assert.deepEqual(partitions, [PRIORITY_PARTITIONS.high, undefined]);
+  await Promise.all([assert.rejects(produced, /has no priorities/), respond(false)]);
+  assert.deepEqual(partitions, [PRIORITY_PARTITIONS.high]);
 });
 
 test("a wrong assumption is corrected without a lookup, and an append is not repeated forever", async (t) => {
@@ -109,15 +106,19 @@ test("a wrong assumption is corrected without a lookup, and an append is not rep
   known();
   await respond(false);
   const attempts: unknown[] = [];
-  const appended = topics.withPartition({ topic: "jobs" }, { priority: "high" }, (to, assumed) => {
-    attempts.push([to, assumed]);
-    const settings = { [PRIORITIES_ENABLED]: String(!assumed) };
-    throw prioritiesRejection("jobs", { settings, partitionCount: 3 }, assumed) as ProglogError;
-  });
+  const appended = topics.withPartition(
+    { topic: "jobs" },
+    { priority: "normal" },
+    (to, assumed) => {
+      attempts.push([to, assumed]);
+      const settings = { [PRIORITIES_ENABLED]: String(!assumed) };
+      throw prioritiesRejection("jobs", { settings, partitionCount: 3 }, assumed) as ProglogError;
+    },
+  );
   await assert.rejects(appended, { code: "UNKNOWN_LOG", notAppended: true });
   assert.deepEqual(attempts, [
     [undefined, false],
-    [PRIORITY_PARTITIONS.high, true],
+    [PRIORITY_PARTITIONS.normal, true],
     [undefined, false],
   ]);
   assert.equal(lookups.length, 1);
@@ -126,7 +127,6 @@ test("a wrong assumption is corrected without a lookup, and an append is not rep
 test("the number of known topics is limited", async (t) => {
   t.mock.method(performance, "now", () => 0);
   const topics = new PriorityTopics({
-    warnings: { once: () => undefined } as unknown as Warnings,
     hasPriorities: () => Promise.resolve(true),
     takeReset: () => false,
   });

@@ -278,7 +278,7 @@ export interface TestServer extends AsyncDisposable {
   failover(): Promise<void>;
   /**
    * Closes the server and its clients, and deletes its temporary directory. Handlers are aborted after 2
-   * s.
+   * s. If a client's `close` rejects because records may be lost, so does this call, after the server has closed.
    */
   close(): Promise<void>;
 }

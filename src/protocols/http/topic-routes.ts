@@ -16,6 +16,7 @@ import {
   BACKLOG_BYTES_MAX,
   checkPartitionCount,
   DEFAULT_TOPIC,
+  deletesMore,
   invalid,
   isUnlimited,
   ProglogError,
@@ -87,7 +88,10 @@ export async function createTopic(context: GatewayContext, exchange: HttpExchang
   exchange.json(200, { topic: name, created, ...warningsOf(request, difference) });
 }
 
-/** Says how the existing topic differs from the request. Undefined if the caller cannot describe the topic. */
+/**
+ * Says how the existing topic differs from the request, and throws if it deletes records that the request would keep.
+ * Undefined if the caller cannot describe the topic.
+ */
 async function differenceOf(
   request: TopicSettingsRequest,
   { topics }: GatewayContext,
@@ -96,7 +100,11 @@ async function differenceOf(
   if (!statesTopicSettings(request)) return undefined;
   const topic = await describeTopic(topics, request.name, signal).catch(failureOf);
   const isAllowed = access?.withPermission(OPERATIONS.describeTopic).allows(request.name) ?? true;
-  return topic instanceof ProglogError || !isAllowed ? undefined : topicDifference(request, topic);
+  if (topic instanceof ProglogError || !isAllowed) return undefined;
+  const text = topicDifference(request, topic);
+  if (text !== undefined && deletesMore(request, topic))
+    throw new ProglogError("TOPIC_EXISTS", text);
+  return text;
 }
 
 /** `POST /v1/topics/change?topic=` with the `CHANGE_FIELDS`. */

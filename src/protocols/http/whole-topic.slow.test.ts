@@ -271,15 +271,17 @@ describe("whole topics over HTTP", () => {
     }
   });
 
-  test("the book's append names the fields that it ignores", async () => {
-    const body = { log: "orders", record: { value: "", offset: 0, header: [] } };
-    assert.deepEqual((await ok<{ warnings: string[] }>(post("/", body))).warnings, [
-      'the body has the unknown field "log"; it is ignored',
-      '"record" has the unknown field "header" (did you mean "headers"?); it is ignored',
-    ]);
-    const many = Object.fromEntries(Array.from({ length: 99 }, (_, n) => [`field${n}`, n]));
-    const { warnings } = await ok<{ warnings: string[] }>(post("/", { ...many, record: {} }));
-    assert.equal(warnings.length, 10);
+  test("the book's append rejects a field that it would ignore", async () => {
+    for (const [body, message] of [
+      [{ log: "orders", record: { value: "" } }, /the body has the unknown field ."log/],
+      [{ record: { value: "", header: [] } }, /did you mean ."headers/],
+      [{ record: { value: "", headers: [{ key: "a", vaule: "" }] } }, /did you mean ."value/],
+    ] as const) {
+      const response = await post("/", body);
+      assert.equal(response.status, 400);
+      assert.match(await response.text(), message);
+    }
+    await ok(post("/", { record: { value: "", offset: 0, term: 0, type: 0 } }));
   });
 
   describe("the administration of topics", () => {

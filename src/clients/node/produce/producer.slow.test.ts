@@ -409,22 +409,17 @@ test("closing the client stores what its producers have buffered", (t) =>
     assert.deepEqual([server.next, emit.mock.callCount()], [4, 0]);
   }));
 
-test("closing the client warns of records that the server does not answer in time", (t) =>
+test("closing the client rejects if the server does not respond within deliveryTimeoutMs", () =>
   withServer(async (server, client) => {
-    const emit = t.mock.method(process, "emitWarning", () => undefined);
-    await client.producer().close();
-    const { arrived } = hold(server);
-    const producer = client.producer();
+    const idle = client.producer();
+    const producer = client.producer({ deliveryTimeoutMs: 50 });
+    await producer.identify();
+    await server[Symbol.asyncDispose]();
     const sent = await producer.send({ value: null });
-    await arrived(1);
+    await assert.rejects(client.close(), { code: "UNAVAILABLE", message: /records may be lost/ });
+    await assert.rejects(sent.ack, refused("UNAVAILABLE"));
+    await assert.rejects(idle.send({ value: null }), refused("CLOSED"));
     await client.close();
-    await assert.rejects(sent.ack, refused("CLOSED"));
-    const texts = emit.mock.calls.map(({ arguments: [text] }) => String(text));
-    assert.deepEqual(texts, [
-      "A client was closed before its producer, and records may be lost: no response within 2000 ms",
-    ]);
-    await assert.rejects(producer.send({ value: null }), refused("CLOSED"));
-    await assert.rejects(producer.close(), refused("CLOSED"));
   }));
 
 test("invalid sizes are rejected", () =>
