@@ -299,7 +299,9 @@ const SEARCH_EXCEPTIONS: Exceptions = {
 
 const TOPIC_AND_SERVER_EXCEPTIONS: Exceptions = {
   "ConsumeTopicRequest.resumed": { type: "uint64" },
+  "ConsumeTopicRequest.consistency": { ...LINEARIZABLE, absent: "omitted" },
   "ConsumeTopicRequest.topic_epoch": { absent: "undefined" },
+  "ListTopicsRequest.consistency": { ...LINEARIZABLE, absent: "omitted", isNotInJson: true },
 
   "GetOffsetsRequest.all_partitions": { absent: "omitted" },
   "GetOffsetsRequest.consistency": LINEARIZABLE,

@@ -54,6 +54,14 @@ export function heldRange(partition: number, ends: PartitionEnds, position: numb
   return from < to ? [{ partition, from, to }] : [];
 }
 
+/**
+ * The offset up to which a read must go to include every acknowledged record. The records of an open transaction are
+ * not acknowledged, so the read passes the last stable offset only if committed records follow it.
+ */
+export function acknowledgedEnd({ next, stable = next, visibleEnd = next }: PartitionEnds): number {
+  return Math.max(stable, visibleEnd);
+}
+
 /** A partition's end offsets, as stored by a server or an embedded log. */
 export interface StoredEnds {
   readonly highWatermark: number;

@@ -78,7 +78,7 @@ export async function startOf(
   signal: AbortSignal,
 ): Promise<ConsumerStart> {
   try {
-    const partitions = await log.offsets({ signal });
+    const partitions = await log.offsets({ consistency: "stale", signal });
     return typeof from === "number" ? partitions.map(() => from) : from;
   } catch (error) {
     const canWait = signal.aborted || ProglogError.from(error).code === "UNKNOWN_LOG";

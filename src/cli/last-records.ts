@@ -50,7 +50,7 @@ async function runsIn(
     else runs.push(run);
   };
   const range = { from, limit: to - from, minOffset: to - 1, signal, ...MAY_BE_INCOMPLETE };
-  for await (const batches of log.batches(range)) {
+  for await (const batches of log.batches({ ...range, consistency: "stale" })) {
     for (const batch of batches) {
       const { baseOffset, recordCount } = readBatchHeader(batch);
       if (baseOffset >= to) return runs;

@@ -1,12 +1,18 @@
 /** Selects the partition for commands that delete or erase records by offset. */
 import type { Command } from "commander";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
+import { DEFAULT_TOPIC, ProglogError } from "#base";
 import type { TopicPartition } from "#base";
-import { connectTo, partitionAlone, partitionsOption, topicOption } from "./client-options.ts";
+import type { Client } from "#clients/node";
+import {
+  connectTo,
+  partitionAlone,
+  partitionMissing,
+  partitionsOption,
+  topicOption,
+} from "./client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "./client-options.ts";
-import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
-import { findTopic } from "./topic-shape.ts";
+import { findTopic, partitionCountOf } from "./topic-shape.ts";
 
 export interface FoundPartition extends TopicPartition {
   /** The partition's lowest offset; undefined if the client may not see it. */
@@ -16,33 +22,21 @@ export interface FoundPartition extends TopicPartition {
 export function addPartitionOptions(command: Command): void {
   command
     .addOption(topicOption(`topic (default: ${DEFAULT_TOPIC})`))
-    .addOption(
-      partitionsOption('partition number; "all" requires a single-partition topic (default: 0)'),
-    );
+    .addOption(partitionsOption("partition number; required if the topic has several"));
 }
 
-/**
- * Resolves the partition to act on. If the topic has several, warns when defaulting to partition 0, and rejects `all`.
- */
+/** Resolves the partition to act on. Without a partition number, the topic must have only one. */
 export async function findPartition(
   context: Context,
   options: ClientOptions & PartitionsChoice,
 ): Promise<FoundPartition> {
   const { topic = DEFAULT_TOPIC, partition: given } = options;
   if (options.topic === undefined && typeof given === "number") throw partitionAlone();
-  const all = await lowestOffsets(context, options, topic);
-  const count = topic === DEFAULT_TOPIC ? 1 : all?.length;
-  if (given === ALL_PARTITIONS && count !== 1) {
-    const has = count === undefined ? "may have several" : `has ${count}`;
-    const message = `--partition all is not allowed: ${topic} ${has} partitions, and each has its own offsets. Run the command for each partition`;
-    throw new ProglogError("INVALID_ARGUMENT", message);
-  }
-  if (given === undefined && count !== undefined && count > 1) {
-    notice(
-      context,
-      `${topic} has ${count} partitions, and this command affects only partition 0: use --partition to select another`,
-    );
-  }
+  const { signal } = context;
+  await using client = connectTo(context, options);
+  const count = typeof given === "number" ? 1 : await partitionCountOf(client, topic, { signal });
+  if (count > 1) throw partitionMissing(topic, count);
+  const all = await lowestOffsets(client, topic, signal);
   const partition = typeof given === "number" ? given : 0;
   return { topic, partition, lowest: all?.[partition] };
 }
@@ -52,14 +46,13 @@ export async function findPartition(
  * fails. If that is a real problem, the command's main request reports it.
  */
 async function lowestOffsets(
-  context: Context,
-  options: ClientOptions,
+  client: Client,
   topic: string,
+  signal: AbortSignal,
 ): Promise<number[] | undefined> {
-  const { signal } = context;
-  await using client = connectTo(context, options);
   try {
-    if (topic === DEFAULT_TOPIC) return [(await client.offsets({ signal })).lowest];
+    if (topic === DEFAULT_TOPIC)
+      return [(await client.offsets({ consistency: "stale", signal })).lowest];
     return (await findTopic(client, topic, signal))?.partitions.map(({ lowest }) => lowest);
   } catch (error) {
     // Ignore a failed lookup. The command's main request may still succeed, because it may need a different permission.

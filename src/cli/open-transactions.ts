@@ -72,7 +72,7 @@ export async function heldInGroup(
   const held: HeldTopic[] = [];
   for (const [name, numbers] of suspects) {
     const topic = await client
-      .describeTopic(name, { signal: context.signal })
+      .describeTopic(name, { consistency: "stale", signal: context.signal })
       .catch((caught: unknown) => withoutTopic(context, name, caught));
     if (topic === undefined) continue;
     held.push(...(await heldInTopic(context, options, topic, (each) => numbers.has(each))));

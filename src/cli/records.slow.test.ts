@@ -8,8 +8,8 @@ import { partitionOfKey } from "#base";
 
 type Cli = (line: string, input?: string) => Promise<CliResult>;
 
-async function withOrders(t: TestContext, variables = {}): Promise<Cli> {
-  const env = { ...variables, PROGLOG_ADDRESS: (await startServer(t)).rpcAddress };
+async function withOrders(t: TestContext): Promise<Cli> {
+  const env = { PROGLOG_ADDRESS: (await startServer(t)).rpcAddress };
   const cli: Cli = (line, input = "") => runCli(line.split(" "), { env, input });
   await cli("topic create orders -p 4 --retention 7d");
   return cli;
@@ -34,36 +34,15 @@ test("with --partition all, keys choose the partitions, and all are read", async
   assert.ok(json.some((line) => /"topic":"orders","partition":1,.*"value":"x"/.test(line)));
 });
 
-test("without a partition, commands say once that they use partition 0", async (t) => {
+test("without a partition, commands use the whole topic", async (t) => {
   const cli = await withOrders(t);
-  for (const line of ["produce orders -k a", "consume orders", "consume orders --json"]) {
-    const { code, stderr } = await cli(line, "1\n2\n");
-    assert.equal(code, 0);
-    assert.equal(
-      stderr.match(/only partition 0 of orders, which has 4 partitions: .*--partition all/g)
-        ?.length,
-      1,
-    );
-  }
-  assert.deepEqual(await cli("consume orders -p 0"), { code: 0, stdout: "1\n2\n", stderr: "" });
-});
-
-test("PROGLOG_PARTITION is the default of --partition for named topics", async (t) => {
-  const cli = await withOrders(t, { PROGLOG_PARTITION: "all" });
   const { stderr } = await cli("produce orders -k customer-1 --value a");
   assert.equal(stderr, "proglog: 1 record appended to partition 1, offsets 0 to 0\n");
   await cli("produce orders -p 0 -k customer-1 --value b");
   assert.deepEqual(sorted(await cli("consume orders")), ["a", "b"]);
-  assert.deepEqual(sorted(await cli("consume orders -p 0")), ["b"]);
+  assert.deepEqual(await cli("consume orders -p 0"), { code: 0, stdout: "b\n", stderr: "" });
   assert.match((await cli("produce orders --delete customer-1")).stderr, /to partition 1,/);
   assert.doesNotMatch((await cli("produce --value c --json")).stdout, /partition/);
-});
-
-test("a misspelt PROGLOG_PARTITION gets a warning", async (t) => {
-  const cli = await withOrders(t, { PROGLOG_PARTITION: "al" });
-  const { code, stderr } = await cli("produce orders --value a");
-  assert.equal(code, 0);
-  assert.match(stderr, /PROGLOG_PARTITION is ignored[^]*only partition 0/);
 });
 
 test("produce warns of CR as the only line end, and of an empty last line with -K", async (t) => {

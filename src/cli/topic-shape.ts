@@ -1,5 +1,6 @@
 /** Topic lookups and warnings for the commands that read, write or copy a topic. */
 import {
+  ALL_PARTITIONS,
   asksForPriorities,
   checkNewTopicSettings,
   DEFAULT_TOPIC,
@@ -15,7 +16,7 @@ import {
   storedSettings,
 } from "#base";
 import type { TopicInfo, TopicSettings } from "#base";
-import type { Client, Topic } from "#clients/node";
+import type { Client, OffsetsOptions, Topic } from "#clients/node";
 import { notice } from "./output/notice.ts";
 import { namesInWords } from "./output/words.ts";
 import type { Context } from "./run.ts";
@@ -55,7 +56,7 @@ export async function currentTopic(
   name: string,
   signal: AbortSignal,
 ): Promise<TopicInfo> {
-  await client.topic(name, { partition: 0 }).offsets({ consistency: "linearizable", signal });
+  await client.topic(name, { partition: 0 }).offsets({ signal });
   return client.describeTopic(name, { signal });
 }
 
@@ -93,31 +94,18 @@ export async function endOf(log: Topic, signal: AbortSignal): Promise<number> {
   }
 }
 
-/** Warns that without `--partition` only partition 0 is used, which could look like lost or misplaced records. */
-export async function noticeOfPartitions(
-  context: Context,
+/** The number of partitions of a topic, including those that were just added. */
+export async function partitionCountOf(
   client: Client,
   name: string,
-  remedy: string,
-  use: "read" | "append" = "read",
-): Promise<void> {
-  if (name === DEFAULT_TOPIC) return;
-  // Ignore an error here. If it affects the command's own call too, that call reports it.
-  const topic = await findTopic(client, name, context.signal).catch(() => undefined);
-  if (topic === undefined || (use === "append" && isPrioritized(shapeOf(topic)))) return;
-  noticeOfFirstPartition(context, shapeOf(topic), remedy);
+  options: OffsetsOptions,
+): Promise<number> {
+  if (name === DEFAULT_TOPIC) return 1;
+  return (await client.topic(name, { partition: ALL_PARTITIONS }).offsets(options)).length;
 }
 
 export function isPrioritized({ settings, partitions }: TopicShape): boolean {
   return hasPriorities({ settings, partitionCount: partitions });
-}
-
-export function noticeOfFirstPartition(context: Context, topic: TopicShape, remedy: string): void {
-  if (topic.partitions === 1) return;
-  notice(
-    context,
-    `using only partition 0 of ${topic.name}, which has ${topic.partitions} partitions: ${remedy}`,
-  );
 }
 
 /** Warns that only `default` is copied, in case the user expects a copy of all topics. */

@@ -27,11 +27,7 @@ for (const kind of ["node", "browser"]) {
     await client.createTopic("prices", { compact: true, retention: { ms: 5_000 } });
     for (const same of [
       { compact: true, partitions: 1, retention: { ms: 5_000 } },
-<<<<<<< HEAD
       { retention: { bytes: Infinity }, settings: { "retention.unfinished": "workers" } },
-=======
-      { retention: { bytes: Infinity } },
->>>>>>> 416e9b066 (Test rejected input and closing, and check the retention of an existing topic)
       { settings: { "cleanup.policy": "delete, compact", "erased.records": "skip" } },
     ]) {
       await client.createTopic("prices", { ...same, ifMissing: true });

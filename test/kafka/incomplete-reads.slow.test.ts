@@ -10,6 +10,7 @@ import { RawProducer, TOPIC } from "./raw-producer.ts";
 
 const ALL = { partition: "all" } as const;
 const FIRST = { partition: 0 } as const;
+const STALE = { consistency: "stale" } as const;
 const HELD =
   /"orders" has an open transaction, so this read is incomplete: .* in partition 0 from offset 1 onwards/;
 
@@ -38,15 +39,46 @@ async function drain(items: AsyncIterable<unknown>): Promise<void> {
   for await (const item of items) assert.ok(item);
 }
 
-test("each kind of read warns every time that it lacks committed records", async (t) => {
+test("by default, a read waits for a transaction only if acknowledged records follow it", async (t) => {
+  const { server, producer, append, warnings, node, page } = await start(t);
+  const texts = async (records: AsyncIterable<{ text(): string }>): Promise<string[]> => {
+    const read: string[] = [];
+    for await (const record of records) read.push(record.text());
+    return read;
+  };
+  const streams = (): AsyncIterableIterator<{ text(): string }>[] =>
+    [node, page].flatMap((client) => [
+      client.topic(TOPIC, FIRST).records(),
+      client.topic(TOPIC).records(),
+    ]);
+  const responses = (): Promise<Response[]> =>
+    Promise.all(
+      ["", "&partition=0"].map((rest) =>
+        fetch(`${server.httpUrl}/v1/records?topic=${TOPIC}${rest}`),
+      ),
+    );
+  for (const stream of streams()) assert.deepEqual(await texts(stream), ["before"]);
+  for (const response of await responses()) assert.match(await response.text(), /^.*"before".*\n$/);
+
+  await append("behind");
+  const begun = streams();
+  for (const stream of begun) await stream.next();
+  const waiting = await responses();
+  assert.equal(await producer.end("abort"), 0);
+  for (const stream of begun) assert.deepEqual(await texts(stream), ["behind"]);
+  for (const response of waiting) assert.match(await response.text(), /"before".*\n.*"behind"/);
+  assert.deepEqual(warnings, []);
+});
+
+test("each kind of stale read warns every time that it lacks committed records", async (t) => {
   const { producer, append, warnings, node, page } = await start(t);
   const once = { follow: false };
   const reads: Record<string, () => Promise<void>> = {
-    partition: () => drain(node.topic(TOPIC, FIRST).records()),
-    batches: () => drain(node.topic(TOPIC, FIRST).batches()),
-    since: () => drain(node.topic(TOPIC, FIRST).records({ from: new Date(0) })),
-    typed: () => drain(node.topic(TOPIC, FIRST).typed().records()),
-    topic: () => drain(node.topic(TOPIC, ALL).records({ limit: 100 })),
+    partition: () => drain(node.topic(TOPIC, FIRST).records(STALE)),
+    batches: () => drain(node.topic(TOPIC, FIRST).batches(STALE)),
+    since: () => drain(node.topic(TOPIC, FIRST).records({ ...STALE, from: new Date(0) })),
+    typed: () => drain(node.topic(TOPIC, FIRST).typed().records(STALE)),
+    topic: () => drain(node.topic(TOPIC, ALL).records({ ...STALE, limit: 100 })),
     search: () => drain(node.topic(TOPIC, ALL).search()),
     newest: () => drain(node.topic(TOPIC, ALL).search({ newestFirst: true, limit: 1 })),
     run: () =>
@@ -55,8 +87,8 @@ test("each kind of read warns every time that it lacks committed records", async
         .consumer("run", once)
         .run(() => undefined),
     loop: () => drain(node.topic(TOPIC, ALL).consumer("loop", once)),
-    pagePartition: () => drain(page.topic(TOPIC, FIRST).records()),
-    pageTopic: () => drain(page.topic(TOPIC, ALL).records()),
+    pagePartition: () => drain(page.topic(TOPIC, FIRST).records(STALE)),
+    pageTopic: () => drain(page.topic(TOPIC, ALL).records(STALE)),
     pageSearch: () => drain(page.topic(TOPIC, ALL).search()),
     pageLoop: () => drain(page.topic(TOPIC, ALL).consumer("page", once)),
   };
@@ -83,7 +115,7 @@ test("a later transaction counts only after its commit, also for a read by time"
     const ends: string[] = [];
     const onIncomplete = ({ heldBack }: IncompleteRead) => ends.push(`to ${heldBack[0]?.to}`);
     for (const topic of [node.topic(TOPIC, ALL), page.topic(TOPIC, ALL)]) {
-      await drain(topic.records({ from, onIncomplete }));
+      await drain(topic.records({ ...STALE, from, onIncomplete }));
       await drain(topic.search({ from, onIncomplete }));
     }
     return ends;
@@ -106,7 +138,7 @@ test("a table is loaded only when it has the records behind the transaction", as
   });
   // A table that did not wait would have been loaded in the time of these reads.
   for (const client of [node, page, node, page]) {
-    await drain(client.topic(TOPIC, ALL).records(MAY_BE_INCOMPLETE));
+    await drain(client.topic(TOPIC, ALL).records({ ...STALE, ...MAY_BE_INCOMPLETE }));
   }
   assert.equal(await producer.end("abort"), 0);
   assert.deepEqual([await Promise.all(sizes), warnings], [[1, 1], []]);
@@ -117,17 +149,17 @@ test("a read that has all that it asked for does not warn", async (t) => {
   await append("behind");
   for (const client of [node, page]) {
     for (const topic of [client.topic(TOPIC, FIRST), client.topic(TOPIC, ALL)]) {
-      await drain(topic.records({ limit: 0 }));
-      await drain(topic.records({ limit: 1 }));
-      await drain(topic.records({ from: "end" }));
-      await drain(topic.records({ from: new Date(Date.now() + 3_600_000) }));
+      await drain(topic.records({ ...STALE, limit: 0 }));
+      await drain(topic.records({ ...STALE, limit: 1 }));
+      await drain(topic.records({ ...STALE, from: "end" }));
+      await drain(topic.records({ ...STALE, from: new Date(Date.now() + 3_600_000) }));
       await drain(topic.search({ limit: 1 }));
       await drain(topic.search({ to: 1 }));
     }
-    await drain(client.topic(TOPIC, { partition: 1 }).records());
-    await drain(client.topic(TOPIC, FIRST).records({ from: 3 }));
+    await drain(client.topic(TOPIC, { partition: 1 }).records(STALE));
+    await drain(client.topic(TOPIC, FIRST).records({ ...STALE, from: 3 }));
   }
-  await drain(node.topic(TOPIC, FIRST).batches({ limit: 1 }));
+  await drain(node.topic(TOPIC, FIRST).batches({ ...STALE, limit: 1 }));
   assert.deepEqual(warnings, []);
 });
 
@@ -144,10 +176,10 @@ test("onIncomplete replaces the warning, and can let the read fail", async (t) =
     reads.push(topic.consumer("strict", { follow: false, onIncomplete }));
   }
   for (const client of [node, page]) {
-    reads.push(client.topic(TOPIC, FIRST).records({ onIncomplete }));
-    reads.push(client.topic(TOPIC, ALL).records({ onIncomplete }));
+    reads.push(client.topic(TOPIC, FIRST).records({ ...STALE, onIncomplete }));
+    reads.push(client.topic(TOPIC, ALL).records({ ...STALE, onIncomplete }));
   }
-  reads.push(node.topic(TOPIC, FIRST).batches({ onIncomplete }));
+  reads.push(node.topic(TOPIC, FIRST).batches({ ...STALE, onIncomplete }));
   for (const read of reads) await assert.rejects(drain(read), { message });
   assert.deepEqual(warnings, []);
 });
@@ -155,7 +187,9 @@ test("onIncomplete replaces the warning, and can let the read fail", async (t) =
 test("an answer over HTTP has a header if it lacks committed records", async (t) => {
   const { server, append } = await start(t);
   const header = async (query: string): Promise<string | null> => {
-    const answer = await fetch(`${server.httpUrl}/v1/records?topic=${TOPIC}&${query}`);
+    const answer = await fetch(
+      `${server.httpUrl}/v1/records?topic=${TOPIC}&linearizable=false&${query}`,
+    );
     await answer.text();
     return answer.headers.get("proglog-held-back");
   };

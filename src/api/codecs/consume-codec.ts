@@ -35,6 +35,8 @@ export interface ConsumeRequest extends RequestedTopic {
   /** End the stream after about this number of bytes; 0: no limit. */
   readonly maxBytes: number;
   readonly decode?: boolean | undefined;
+  /** If 1, the read fails as soon as the topic has several partitions. */
+  readonly partitionCount?: number | undefined;
 }
 
 const CONSISTENCY_LINEARIZABLE = 1;
@@ -77,7 +79,7 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
     throw new ProglogError("INVALID_ARGUMENT", `unknown consistency ${consistency}`);
   }
   const linearizable = consistency === CONSISTENCY_LINEARIZABLE;
-  const { log, partition, topicEpoch, topicEpochMin } = target;
+  const { log, partition, topicEpoch, topicEpochMin, partitionCount } = target;
   const request: ConsumeRequest = {
     offset,
     log,
@@ -89,6 +91,7 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
     maxRecords,
     maxBytes,
   };
+  if (partitionCount !== undefined) Object.assign(request, { partitionCount });
   return decode ? Object.assign(request, { decode }) : request;
 }
 

@@ -32,7 +32,14 @@ export function encodeGetServersRequest(): Buffer {
 
 export const decodeGetServersResponse: Decoder<"GetServersResponse"> = SERVERS.decode;
 
-const TOPICS_REQUEST = codecOf("ListTopicsRequest");
+export const LINEARIZABLE: Conversion<number, boolean> = {
+  fromWire: (consistency) => consistency === 1,
+  toWire: Number,
+};
+
+const TOPICS_REQUEST = codecOf("ListTopicsRequest", {
+  conversions: { "ListTopicsRequest.consistency": LINEARIZABLE },
+});
 const TOPICS = codecOf("ListTopicsResponse");
 export const encodeListTopicsRequest: Encoder<"ListTopicsRequest"> = TOPICS_REQUEST.encode;
 export const decodeListTopicsRequest: Decoder<"ListTopicsRequest"> = TOPICS_REQUEST.decode;
@@ -48,10 +55,6 @@ export const decodeCreateProducerRequest: Decoder<"CreateProducerRequest"> =
 export const encodeCreateProducerResponse: Encoder<"CreateProducerResponse"> = PRODUCER.encode;
 export const decodeCreateProducerResponse: Decoder<"CreateProducerResponse"> = PRODUCER.decode;
 
-const LINEARIZABLE: Conversion<number, boolean> = {
-  fromWire: (consistency) => consistency === 1,
-  toWire: Number,
-};
 const OFFSETS_RULES: CodecRules = {
   conversions: {
     "GetOffsetsRequest.consistency": LINEARIZABLE,
@@ -76,15 +79,6 @@ export function decodeGetOffsetsResponse(bytes: Uint8Array): TopicOffsets {
   return decodeOffsets(bytes).offsets;
 }
 
-/**
- * Decodes the response to a linearizable offsets request. Returns undefined if the server does not support such
- * requests, in which case the offsets that it sent may be stale.
- */
-export function decodeLinearizableOffsets(bytes: Uint8Array): TopicOffsets | undefined {
-  const { offsets, linearizable } = decodeOffsets(bytes);
-  return linearizable ? offsets : undefined;
-}
-
 export function decodeOffsetsOfPartitions(bytes: Uint8Array): TopicOffsets[] {
   return [...decodeOffsets(bytes).partitions];
 }
@@ -93,7 +87,7 @@ export function decodeOffsetsOfPartitions(bytes: Uint8Array): TopicOffsets[] {
  * Decodes an offsets response. `linearizable` and `partitions` are kept out of the `offsets` object, because that
  * object is passed on to applications.
  */
-function decodeOffsets(bytes: Uint8Array): {
+export function decodeOffsets(bytes: Uint8Array): {
   readonly offsets: TopicOffsets;
   readonly linearizable: boolean;
   readonly partitions: readonly TopicOffsets[];

@@ -7,6 +7,7 @@ import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";
 import type { Encoder } from "./messages/codec.ts";
 import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
+import { LINEARIZABLE } from "./log-info-codec.ts";
 
 export type ConsumeTopicRequest = Messages["ConsumeTopicRequest"];
 
@@ -22,6 +23,7 @@ const ONE_FOR_EACH_PARTITION = {
 
 const REQUEST = codecOf("ConsumeTopicRequest", {
   isLenient: true,
+  conversions: { "ConsumeTopicRequest.consistency": LINEARIZABLE },
   limits: {
     "ConsumeTopicRequest.offsets": ONE_FOR_EACH_PARTITION,
     "ConsumeTopicRequest.end_offsets": ONE_FOR_EACH_PARTITION,

@@ -4,6 +4,7 @@ import {
   ALL_PARTITIONS,
   checkConsumerName,
   DEFAULT_TOPIC,
+  isSeveralPartitions,
   ProglogError,
   SEARCH_FIELDS,
   searchQueryOf,
@@ -26,13 +27,13 @@ import {
   connectToFollow,
   formatOption,
   keySeparatorOption,
+  partitionMissing,
   partitionsOption,
   position,
   POSITIONS,
   rackOption,
   topicOf,
   wholeNumber,
-  withDefaultPartition,
 } from "../client-options.ts";
 import { consumeGroup, type GroupChoice } from "../consume-group.ts";
 import { type ErasureCheck, erasureCheckIn, isBlank } from "../erased-records.ts";
@@ -42,7 +43,7 @@ import { notice } from "../output/notice.ts";
 import { printerOf, RECORD_FORMATS } from "../output/record-printer.ts";
 import type { RecordFormat } from "../output/record-printer.ts";
 import type { Context, Run } from "../run.ts";
-import { noticeOfPartitions } from "../topic-shape.ts";
+import { partitionCountOf } from "../topic-shape.ts";
 
 interface ConsumeOptions extends GroupChoice {
   readonly group?: string;
@@ -77,7 +78,7 @@ export function define(command: Command, run: Run): void {
   command
     .addOption(
       partitionsOption(
-        "partition number, or all for the whole topic (default: PROGLOG_PARTITION, else 0)",
+        "partition number; all also applies an offset in --from to each partition (default: the whole topic)",
       ),
     )
     .addOption(
@@ -150,7 +151,7 @@ export function define(command: Command, run: Run): void {
       const { group } = options;
       await run(options, (context) =>
         group === undefined
-          ? consume(context, withDefaultPartition(context, options), format)
+          ? consume(context, options, format)
           : consumeGroup(context, group, options, format),
       );
     });
@@ -218,14 +219,19 @@ async function consume(
     decode: options.decode,
     onIncomplete: ({ message }) => notice(context, message),
   };
-  const isWhole = partition === ALL_PARTITIONS;
-  const print = printerOf(out, format, options.keySeparator, isWhole ? topic : undefined);
   if (follow) context.endWithReader();
   try {
     await using client = follow
       ? await connectToFollow(context, options)
       : connectTo(context, options);
     try {
+      const count =
+        partition === undefined
+          ? await partitionCountOf(client, topic, { consistency, signal })
+          : 1;
+      if (count > 1 && typeof options.from === "number") throw partitionMissing(topic, count);
+      const isWhole = count > 1 || partition === ALL_PARTITIONS;
+      const print = printerOf(out, format, options.keySeparator, isWhole ? topic : undefined);
       const source = isWhole
         ? await wholeTopic(client, topic, options, reading)
         : await onePartition(context, client, options, reading);
@@ -249,6 +255,8 @@ async function consume(
         clearTimeout(timer);
       }
     } catch (error) {
+      if (isSeveralPartitions(error))
+        throw partitionMissing(topic, Number(error.details["partitions"]));
       throw consistency === "stale" ? error : await explained(client, error, signal);
     }
   } catch (error) {
@@ -279,10 +287,6 @@ async function onePartition(
   const { follow, consistency, signal } = reading;
   if (follow === true && search === undefined && typeof from === "number") {
     await warnOfWait(context, log, from);
-  }
-  if (topic !== undefined && partition === undefined) {
-    const remedy = "use --partition all to read the whole topic";
-    await noticeOfPartitions(context, client, topic, remedy);
   }
   const at = (start: Position): Source => ({
     log,
@@ -336,7 +340,8 @@ async function* matches(
       }
       // The search truncates records above 1 MiB, so read this record in full.
       const { topic, partition, offset } = found;
-      const range = { from: offset, limit: 1, signal: reading.signal, decode: reading.decode };
+      const { signal, decode } = reading;
+      const range = { from: offset, limit: 1, consistency: "stale", signal, decode } as const;
       for await (const record of client.topic(topic, { partition }).records(range)) yield record;
     }
   }
@@ -345,7 +350,9 @@ async function* matches(
 async function noticeOfWait(context: Context, log: Source["log"]): Promise<void> {
   if (log.name === DEFAULT_TOPIC) return;
   // Ignore server errors here, because the read itself reports them.
-  const offsets = await log.offsets({ signal: context.signal }).catch(() => []);
+  const offsets = await log
+    .offsets({ consistency: "stale", signal: context.signal })
+    .catch(() => []);
   if ([offsets].flat().some(({ stable }) => stable !== undefined)) {
     const result =
       "waiting for it to end. Use --stale to print only the records before the transaction";
@@ -355,7 +362,7 @@ async function noticeOfWait(context: Context, log: Source["log"]): Promise<void>
 
 /** Warns about an offset beyond the end, which is often a mistake, such as another log's offset or a timestamp. */
 async function warnOfWait(context: Context, log: Topic, from: number): Promise<void> {
-  const { next } = await log.offsets({ signal: context.signal });
+  const { next } = await log.offsets({ consistency: "stale", signal: context.signal });
   if (from <= next || context.json) return;
   const sentence = `offset ${from} does not exist yet (the next offset is ${next}): waiting for it`;
   context.terminal.warn(sentence);

@@ -9,7 +9,7 @@ import { folderRemovalRetries } from "../../base/limits.ts";
 import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
 import { checkStoredServers, DEV_DATA_DIR, inDevDataDir } from "../dev-data.ts";
-import type { Context, Run } from "../run.ts";
+import type { Run } from "../run.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
 import { serve, untilSignal } from "../serve.ts";
 import * as limits from "../limits.ts";

@@ -106,7 +106,7 @@ function defineImport(command: Command, run: Run): void {
     )
     .addOption(
       partitionsOption(
-        "target partition for a single-partition export, or all to accept only whole topics (default: the exported partitions, or 0)",
+        "target partition for a single-partition export, or all to accept only whole topics (default: the exported partitions, or the only one)",
       ),
     )
     .option(

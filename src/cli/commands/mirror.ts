@@ -177,7 +177,7 @@ async function mirrorPartition(
     options.name ?? producerNameOf({ topic, partition }),
   );
   await using _lag = showLag(context, async () => {
-    const { next, stable = next } = await source.offsets({ signal });
+    const { next, stable = next } = await source.offsets({ consistency: "stale", signal });
     return `at offset ${copy.next}, ${Math.max(0, stable - copy.next)} behind`;
   });
   const onStart = (from: number): void => {

@@ -6,7 +6,6 @@ import { decodeBase64, readRecordLine } from "#api/codecs";
 import {
   ALL_PARTITIONS,
   DEFAULT_TOPIC,
-  invalid,
   lacksPriorities,
   needsPriorities,
   PRIORITIES,
@@ -26,7 +25,6 @@ import {
   keySeparatorOption,
   partitionsOption,
   topicOf,
-  withDefaultPartition,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
@@ -37,13 +35,7 @@ import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
 import { notice, noticeOnce } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
-import {
-  currentTopicIfAny,
-  findTopic,
-  isPrioritized,
-  noticeOfPartitions,
-  shapeOf,
-} from "../topic-shape.ts";
+import { currentTopicIfAny, isPrioritized, shapeOf } from "../topic-shape.ts";
 import * as limits from "../limits.ts";
 
 type Format = "value" | "json" | "base64";
@@ -73,9 +65,7 @@ export function define(command: Command, run: Run): void {
   command
     .description("append one record for each --value, or for each line of standard input")
     .addOption(
-      partitionsOption(
-        "partition number, or all to partition by key like Kafka's Java client (default: PROGLOG_PARTITION, else 0)",
-      ),
+      partitionsOption("partition number (default: all, selected by key like Kafka's Java client)"),
     )
     .addOption(
       new Option(
@@ -124,7 +114,7 @@ export function define(command: Command, run: Run): void {
       if (options.keySeparator !== undefined && options.format === "json") {
         command.error("error: --format json already includes the keys: remove --key-separator");
       }
-      await run(options, (context) => produce(context, withDefaultPartition(context, options)));
+      await run(options, (context) => produce(context, options));
     });
   addDelayOptions(command);
 }
@@ -154,28 +144,13 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   await using client = connectTo(context, options);
   const { topic, create, compression } = options;
   const partition = (await priorityPartition(context, client, options)) ?? options.partition;
-  if (options.delete !== undefined && topic !== undefined && partition === undefined) {
-    await requireOnePartition(client, topic, signal);
-  }
   const log =
     partition !== ALL_PARTITIONS
       ? topicOf(client, { topic, partition }, create)
       : client.topic(topic ?? DEFAULT_TOPIC, { partition, create });
-  // Run this check concurrently with the appends. If it were awaited first, an unreachable server would cost two
-  // timeouts in a row.
-  const noticed =
-    topic !== undefined && partition === undefined
-      ? noticeOfPartitions(
-          context,
-          client,
-          topic,
-          "use --partition all to partition by key",
-          "append",
-        )
-      : undefined;
   if (schedule !== undefined) {
     const records = recordsOf(context, options, signal);
-    await produceScheduled(context, log, records, schedule, failed).finally(() => noticed);
+    await produceScheduled(context, log, records, schedule, failed);
     return;
   }
   const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout, compression });
@@ -198,9 +173,8 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
     isOutputClosed = true;
   } finally {
     // Waits for the acknowledgements. Rejects with the reason if an append failed.
-    await producer.close().finally(async () => {
+    await producer.close().finally(() => {
       clearTimeout(silenceTimer);
-      await noticed;
       acks.summarize();
     });
   }
@@ -219,22 +193,6 @@ async function priorityPartition(
   if (found !== undefined && isPrioritized(shapeOf(found))) return PRIORITY_PARTITIONS[priority];
   if (needsPriorities(priority)) throw lacksPriorities(topic);
   return undefined;
-}
-
-/**
- * Throws if the topic has several partitions, so that the user must choose where tombstones go. A tombstone deletes its
- * key only within one partition, and the CLI cannot know how the original producer partitioned its records.
- */
-async function requireOnePartition(
-  client: Client,
-  name: string,
-  signal: AbortSignal,
-): Promise<void> {
-  const count = (await findTopic(client, name, signal))?.partitions.length ?? 1;
-  if (count === 1) return;
-  throw invalid(
-    `${name} has ${count} partitions, and a tombstone deletes a key from only one partition: add --partition all if the records were partitioned by key, or specify the partition number`,
-  );
 }
 
 async function* recordsOf(

@@ -168,7 +168,12 @@ export function define(command: Command, run: Run): void {
           "the default topic has one partition: run proglog cluster status to see its offsets and retention";
         throw invalid(message);
       }
-      const topic = await client.describeTopic(name, { signal });
+      // Operators need this command during an outage too.
+      const hasLeader = (await client.servers({ signal })).servers.some(({ isLeader }) => isLeader);
+      const topic = await client.describeTopic(name, {
+        signal,
+        consistency: hasLeader ? undefined : "stale",
+      });
       const [held, delayed, hold] = await Promise.all([
         heldInTopic(context, options, topic),
         pendingIn(context, client, topic),

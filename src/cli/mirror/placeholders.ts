@@ -53,7 +53,7 @@ export class Placeholders {
       if (!copy || !isBlank(copy)) break;
     }
     if (from === end) return;
-    const { lowest } = await source.offsets({ signal });
+    const { lowest } = await source.offsets({ consistency: "stale", signal });
     for (let offset = Math.max(from, lowest); offset < end; offset++) {
       await ((await isErased(offset)) ? this.add(offset) : this.erase());
     }

@@ -75,8 +75,8 @@ export async function startOf(pair: PartitionPair, signal: AbortSignal): Promise
   const { source, target, shift, shiftFlag } = pair;
   const end = await endOf(target, signal);
   const start = end + shift;
-  let from = await source.offsets({ signal });
-  if (start > from.next) from = await source.offsets({ consistency: "linearizable", signal });
+  let from = await source.offsets({ consistency: "stale", signal });
+  if (start > from.next) from = await source.offsets({ signal });
   if (start >= from.lowest && start <= from.next) {
     if (end > 0) await checkLastCopy(pair, end - 1, signal);
     return start;
@@ -141,7 +141,14 @@ export async function readIfThere(
 
 /** Options to read the record at `offset`. With `minOffset`, a lagging server first waits until it has that offset. */
 function oneRecord(offset: number, signal: AbortSignal): RecordsOptions {
-  return { from: offset, limit: 1, minOffset: offset, signal, ...MAY_BE_INCOMPLETE };
+  return {
+    from: offset,
+    limit: 1,
+    minOffset: offset,
+    consistency: "stale",
+    signal,
+    ...MAY_BE_INCOMPLETE,
+  };
 }
 
 function hasSameContent(copy: LogRecord, { key, value, headers }: LogRecord): boolean {

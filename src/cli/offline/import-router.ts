@@ -4,6 +4,7 @@ import {
   DEFAULT_TOPIC,
   hasAppendTimes,
   invalid,
+  severalPartitions,
   type ProglogError,
   settingsOfCopy,
   unknownTopic,
@@ -17,8 +18,8 @@ import type { Context } from "../run.ts";
 import {
   creatable,
   DEFAULT_SHAPE,
+  isPrioritized,
   noticeOfAppendTimes,
-  noticeOfFirstPartition,
   noticeOfSettings,
 } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
@@ -129,16 +130,17 @@ export class ImportRouter {
     const { topic = DEFAULT_TOPIC, partition } = this.#choice;
     if (partition === ALL_PARTITIONS) {
       throw invalid(
-        "the input is not a whole-topic export: select a partition with --partition, or distribute the records by key with proglog produce --partition all --format json",
+        "the input is not a whole-topic export: select a partition with --partition, or distribute the records by key with proglog produce --format json",
       );
     }
     if (partition === undefined && topic !== DEFAULT_TOPIC) {
       const found = await this.#sink.topic(topic);
-      const remedy = "choose one with --partition, or use proglog produce --partition all";
-      if (found !== undefined) {
-        noticeOfFirstPartition(this.#context, found, remedy);
-        noticeOfAppendTimes(this.#context, found);
+      if (found !== undefined && found.partitions > 1 && !isPrioritized(found)) {
+        const fix =
+          "select one with --partition, or distribute the records by key with proglog produce --format json";
+        throw severalPartitions(topic, found.partitions, fix);
       }
+      if (found !== undefined) noticeOfAppendTimes(this.#context, found);
     }
     this.#target = { topic, partition: partition ?? 0, create: topic !== DEFAULT_TOPIC };
     await this.#sink.begin(this.#target);

@@ -61,11 +61,6 @@ export type AnyBrowserOptions = BrowserOptions & Partial<WholeTopicsDefault>;
 
 /** The log changes all the time, so responses must not be cached. */
 const NOT_CACHED = { cache: "no-store" } as const;
-/**
- * The response header with the topic's partition count. The server sends it if the topic has several partitions, and
- * the request defaulted to partition 0 because it did not specify one.
- */
-const PARTITIONS_HEADER = "proglog-partitions";
 
 export function warn(text: string): void {
   // oxlint-disable-next-line no-console -- a page has no other place for a warning
@@ -230,14 +225,6 @@ export class Endpoint {
       ...(this.#credentials === undefined ? {} : { credentials: this.#credentials }),
       ...(signal === undefined ? {} : { signal }),
     });
-    const count = response.headers.get(PARTITIONS_HEADER);
-    if (count !== null) {
-      const topic = queryOf(path).get("topic") ?? "";
-      this.warnings.once(
-        `the topic "${topic}" has ${count} partitions, but only partition 0 is being used. Pass { partition: "all" } to topic() to use all of them, or pass a partition number.`,
-        `partitions of ${topic}`,
-      );
-    }
     if (!response.ok) throw errorWith(token, await errorOfResponse(response));
     token?.accepted();
     return response;

@@ -1,10 +1,10 @@
 import type { Offsets, PartitionEnds } from "#base";
-import type { SignalOptions } from "#clients/core";
+import type { ConsistencyOptions, SignalOptions } from "#clients/core";
 import type { Json } from "./record-json.ts";
 
 export type { Offsets };
 
-export interface OffsetsOptions extends SignalOptions {
+export interface OffsetsOptions extends SignalOptions, ConsistencyOptions {
   readonly timestampMs?: number | undefined;
 }
 

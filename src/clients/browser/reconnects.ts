@@ -47,6 +47,7 @@ export class Reconnects {
     const query = queryOf(path);
     query.set("follow", "false");
     query.set("limit", "1");
+    query.set("linearizable", "false");
     try {
       const response = await this.#endpoint.request(
         `/v1/records?${query.toString()}`,

@@ -9,7 +9,7 @@ import {
   type SearchRequest,
 } from "#base";
 import { fromJson, toJson } from "#api/methods";
-import { searchPages } from "#clients/core";
+import { searchPages, type SearchTarget } from "#clients/core";
 import { type Endpoint, warn } from "./endpoint.ts";
 import { asObject, asObjects, type Json, type ReadRecord, recordFromJson } from "./record-json.ts";
 
@@ -21,7 +21,7 @@ export type SearchPages = AsyncGenerator<SearchPage<FoundRecord>, void, undefine
 /** `selection` holds the query parameters that select the topic and its partitions. */
 export function search(
   endpoint: Endpoint,
-  target: Pick<SearchRequest, "log" | "partition">,
+  target: SearchTarget,
   selection: string,
   options: SearchOptions,
 ): SearchPages {

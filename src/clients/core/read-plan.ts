@@ -1,9 +1,16 @@
 /**
  * Computes where a partition read starts and ends, and which records it omits. Each client fetches the offsets itself.
  */
-import { describeValue, heldRange, invalid, isDate, offsetOutOfRange } from "#base";
+import {
+  acknowledgedEnd,
+  describeValue,
+  heldRange,
+  invalid,
+  isDate,
+  offsetOutOfRange,
+} from "#base";
 import type { HeldRange, Offsets, PartitionEnds, ProglogError } from "#base";
-import type { OwnEnd, Position } from "./reads.ts";
+import { type ConsistencyOptions, isLinearizable, type OwnEnd, type Position } from "./reads.ts";
 
 export interface KnownOffsets {
   readonly partition: number;
@@ -17,9 +24,8 @@ export interface KnownOffsets {
   readonly needed: number;
 }
 
-export interface PlanOptions {
+export interface PlanOptions extends ConsistencyOptions {
   readonly follow?: boolean | undefined;
-  readonly consistency?: string | undefined;
 }
 
 export interface ReadPlan {
@@ -55,11 +61,13 @@ export function planRead(
 ): ReadPlan {
   const { partition, offsets, latest = offsets, needed } = known;
   const { lowest, next, stable = next, atTimestamp } = offsets;
-  // A read stops at the first open transaction, unless it is linearizable or must include later records (`needed`).
+  const { stable: latestStable = latest.next } = latest;
+  const visibleEnd = isLinearizable({ follow, consistency })
+    ? acknowledgedEnd(latest)
+    : latestStable;
+  // If this is beyond the last stable offset, the read waits for open transactions.
   const readEnd =
-    consistency === "linearizable"
-      ? logEndOf(known)
-      : Math.max(stable, needed, latest.stable ?? latest.next);
+    consistency === "linearizable" ? logEndOf(known) : Math.max(stable, needed, visibleEnd);
   let start: number;
   if (from === "start") start = lowest;
   else if (from === "end") start = readEnd;

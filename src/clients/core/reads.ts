@@ -13,8 +13,9 @@ import type { SignalOptions } from "./admin/options.ts";
 
 export interface TopicOptions {
   /**
-   * The partition to use.
-   * @defaultValue `"all"` if set in `connect`; otherwise 0, with a warning if the topic has more
+   * The partition to use. Without it, keys determine the partitions of appends, and reads cover all partitions. A call
+   * that takes or returns a single offset, such as `read`, then fails if the topic has several.
+   * @defaultValue the whole topic
    */
   readonly partition?: number | undefined;
   /**
@@ -29,9 +30,9 @@ export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
   readonly partition: typeof ALL_PARTITIONS;
 }
 
-/** The `connect` option that selects all partitions of a topic by default. */
+/** The `connect` option that makes `partition: "all"` the default. */
 export interface WholeTopicsDefault {
-  /** Calls that name a topic but no partition use all partitions, instead of partition 0. */
+  /** Results always name their partition, and positions are lists, even if the topic has one partition. */
   readonly partition: typeof ALL_PARTITIONS;
 }
 
@@ -56,11 +57,29 @@ export function unusableOption(
  */
 export type Position = number | "start" | "end" | Date;
 
+export interface ConsistencyOptions {
+  /**
+   * By default, a read without `follow` includes every record acknowledged to any client before the call. It needs a
+   * leader, which contacts a majority, and it waits for an open transaction if acknowledged records follow it.
+   *
+   * - `"stale"` uses one server's copy, which may lag but includes this client's own appends. It stops at an open
+   *   transaction.
+   * - `"linearizable"` waits for every open transaction, and contacts a majority even with `follow`.
+   */
+  readonly consistency?: "stale" | "linearizable" | undefined;
+}
+
+/** Whether a read must first ask a majority for the end of the log. A read with `follow` gets later records anyway. */
+export function isLinearizable({
+  consistency,
+  follow,
+}: ConsistencyOptions & Pick<StreamOptions, "follow">): boolean {
+  return consistency === undefined ? follow !== true : consistency !== "stale";
+}
+
 export interface StreamOptions extends SignalOptions, IncompleteOptions {
   /**
-   * If true, the read keeps waiting for new records. If false, it stops at the end offset as of the start of the read,
-   * or earlier at the first open transaction. The read waits for that transaction to end only if it must include later
-   * records, such as this client's own appends.
+   * If true, the read keeps waiting for new records. If false, it stops at the end offset as of the start of the read.
    * @defaultValue `false`
    */
   readonly follow?: boolean | undefined;

@@ -63,7 +63,17 @@ export interface DurableRecords extends PartitionReads {
   readonly visibleEnd?: number;
 }
 
-/** The records of a topic, or of `default`, in a log opened by `openLog`. */
+export interface EmbeddedAppendResult {
+  /** The offset of the first record. */
+  readonly baseOffset: number;
+  /** If keys have chosen among several partitions, the first offset in each, in the order of first use. */
+  readonly partitions?: readonly { readonly partition: number; readonly baseOffset: number }[];
+}
+
+/**
+ * The records of a topic, of one of its partitions, or of `default`, in a log opened by `openLog`. If a topic has several
+ * partitions and none is selected, only `append` and `records` without an offset work.
+ */
 export abstract class EmbeddedRecords {
   readonly #writer: EmbeddedWriter;
   readonly #find: () => DurableRecords;
@@ -91,7 +101,7 @@ export abstract class EmbeddedRecords {
   }
 
   /**
-   * Appends records atomically as one batch, and resolves once they are durable.
+   * Appends records atomically, as one batch for each partition, and resolves once they are durable.
    *
    * @throws `INVALID_ARGUMENT` for an invalid record or an empty array.
    * @throws `RECORD_TOO_LARGE` or `BATCH_TOO_LARGE` above the size limits.
@@ -102,7 +112,7 @@ export abstract class EmbeddedRecords {
    * const { baseOffset } = await log.append([{ key: "ada", value: "a book" }, { value: "a pen" }]);
    * ```
    */
-  abstract append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }>;
+  abstract append(records: readonly ProducerRecord[]): Promise<EmbeddedAppendResult>;
 
   /** Hides the records below an offset, and deletes the segments that are completely below it. */
   abstract truncateFront(offset: number): Promise<void>;

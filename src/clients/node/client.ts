@@ -14,6 +14,7 @@ import {
 } from "#base";
 import {
   Admin,
+  type ConsistencyOptions,
   delegateAdmin,
   openQueue,
   type Queue,
@@ -44,7 +45,7 @@ interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
 /**
  * The client that `connect` returns for `partition: "all"`. Its `topic(name)` returns a `WholeTopic`, even in code that
  * types the client as `Client`. Such code must pass a partition number to `topic` before it can use `read` or
- * `batches`. The same applies with `PROGLOG_PARTITION=all`.
+ * `batches`.
  */
 export interface WholeTopicClient extends Client {
   /** One partition of a topic. */
@@ -81,16 +82,16 @@ export class Client extends Topic implements AsyncDisposable {
     this.#admin = new Admin(adminPorts(calls));
   }
 
-  /** Selects all partitions of a topic. A record's key determines its partition, as in Kafka. */
+  /** Selects a whole topic, with results that always name their partition, and one offset for each partition. */
   topic(name: string, options: WholeTopicOptions): WholeTopic;
   /**
-   * Selects one partition of a topic. It sends no request, and there is nothing to close.
+   * Selects a topic, or one of its partitions. It sends no request, and there is nothing to close.
    *
    * @throws `INVALID_ARGUMENT` for an invalid name.
    * @example
    * ```ts
    * const orders = client.topic("orders", { create: true });
-   * const clicks = client.topic("clicks", { partition: "all" });
+   * const clicks = client.topic("clicks", { partition: 2 });
    * ```
    */
   topic(name: string, options?: TopicOptions): Topic;
@@ -128,7 +129,7 @@ export class Client extends Topic implements AsyncDisposable {
 
   /**
    * Returns the settings of a topic other than `default`, and the offsets and size of each partition. They
-   * come from one server, which may lag.
+   * include every acknowledged change. With `consistency: "stale"`, they come from one server, which may lag.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @example
@@ -136,8 +137,11 @@ export class Client extends Topic implements AsyncDisposable {
    * const { partitions, settings } = await client.describeTopic("orders");
    * ```
    */
-  async describeTopic(name: string, options: CallOptions = {}): Promise<TopicInfo> {
-    checkOptions("describeTopic()", options, CALL_OPTIONS);
+  async describeTopic(
+    name: string,
+    options: CallOptions & ConsistencyOptions = {},
+  ): Promise<TopicInfo> {
+    checkOptions("describeTopic()", options, { signal: true, consistency: true });
     return reading(() => describeTopic(this.#calls, name, options));
   }
 
@@ -239,13 +243,10 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   async #disconnect(): Promise<void> {
-    const { connection, counts, unnamed, plain } = this.#calls;
-    connection.endCalls();
+    const { connection, counts, plain } = this.#calls;
+    connection.close();
     plain.close();
     counts.close();
-    const lookup = unnamed.close();
-    if (lookup !== undefined) await lookup;
-    connection.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

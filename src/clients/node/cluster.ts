@@ -1,5 +1,5 @@
 import { CONTROL_METHODS } from "#api/codecs";
-import { ProglogError, reading, unknownOptions, withFields } from "#base";
+import { ProglogError, reading, unknownOptions, severalPartitions, withFields } from "#base";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "#api/methods";
 import { ownTopic } from "./arguments.ts";
 import { BackupReader } from "./backup-reader.ts";
@@ -9,6 +9,10 @@ import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
+import { spansPartitions } from "./produce/send-target.ts";
+import { askCount } from "./topics/partition-counts.ts";
+
+const TAKE_OFFSETS: readonly ControlMethodName[] = ["DeleteBefore", "EraseRecords"];
 
 /** The allowed request fields of each method that erases records. */
 const ERASURES: Partial<Record<ControlMethodName, Readonly<Record<string, true>>>> = {
@@ -72,6 +76,7 @@ export class ClusterClient implements AsyncDisposable {
     const bytes = encodeRequest(withFields(request, { log: request.log ?? this.#log }));
     const timeoutMs = fields === undefined ? this.#timeoutMs : this.#erasureTimeoutMs;
     return reading(async () => {
+      if (TAKE_OFFSETS.includes(name)) await this.#checkPartition(request, signal);
       for (let attempt = 1; ; attempt++) {
         try {
           return await this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
@@ -82,6 +87,19 @@ export class ClusterClient implements AsyncDisposable {
         }
       }
     });
+  }
+
+  /** The protocol cannot tell a missing partition from partition 0, whose records may not be the intended ones. */
+  async #checkPartition(
+    {
+      log = this.#log,
+      partition,
+    }: { readonly log?: string | undefined; readonly partition?: number | undefined },
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    if (!spansPartitions({ log, partition })) return;
+    const count = await askCount(this.#connection, log, { signal, timeoutMs: this.#timeoutMs });
+    if (count > 1) throw severalPartitions(log, count, 'add "partition" to the request');
   }
 
   /** Returns the reader that `proglog backup` uses. It needs the `backup` permission, and closes with this client. */

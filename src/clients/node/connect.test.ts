@@ -1,12 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
-import {
-  type Client,
-  connect,
-  type ConnectOptions,
-  type ProglogError,
-  WholeTopic,
-} from "./index.ts";
+import { type Client, connect, type ConnectOptions, type ProglogError } from "./index.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
 
@@ -30,19 +24,6 @@ describe("connect without an address", () => {
       assert.equal((await client.read(0)).text(), "0");
       await using patient = connectWith({ PROGLOG_ADDRESS: address }, { timeoutMs: 60_000 });
       assert.equal((await patient.read(0)).text(), "0");
-    }
-  });
-
-  test("uses whole topics with PROGLOG_PARTITION=all, and warns of another value", async (t) => {
-    const emit = t.mock.method(process, "emitWarning", () => undefined);
-    await using server = await FakeLogServer.start();
-    for (const value of ["all", "", "2"]) {
-      await using client = connectWith({
-        PROGLOG_ADDRESS: server.address,
-        PROGLOG_PARTITION: value,
-      });
-      assert.equal(client.topic("orders") instanceof WholeTopic, value === "all");
-      assert.equal(emit.mock.callCount(), value === "2" ? 1 : 0);
     }
   });
 

@@ -2,13 +2,7 @@ import { ALL_PARTITIONS, invalid, withFields } from "#base";
 import { unusableOption } from "#clients/core";
 import { ownTopic } from "./arguments.ts";
 import { Client, type WholeTopicClient } from "./client.ts";
-import {
-  defaultAddress,
-  defaultLogin,
-  defaultPartition,
-  defaultRack,
-  defaultTls,
-} from "./environment.ts";
+import { defaultAddress, defaultLogin, defaultRack, defaultTls } from "./environment.ts";
 import type { AnyConnectOptions, ConnectOptions, WholeTopicConnectOptions } from "./options.ts";
 
 const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
@@ -29,9 +23,9 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   rack: true,
 };
 
-/** Like `connect()`, but `topic(name)` selects all partitions of the topic. */
+/** Like `connect()`, but `topic(name)` returns a `WholeTopic`. */
 export function connect(options: WholeTopicConnectOptions): WholeTopicClient;
-/** Like `connect(address)`, but `topic(name)` selects all partitions of the topic. */
+/** Like `connect(address)`, but `topic(name)` returns a `WholeTopic`. */
 export function connect(address: string, options: WholeTopicConnectOptions): WholeTopicClient;
 /**
  * Creates a client from environment variables:
@@ -40,7 +34,6 @@ export function connect(address: string, options: WholeTopicConnectOptions): Who
  * - `PROGLOG_TLS_CA_FILE`, `PROGLOG_TLS_CERT_FILE`, `PROGLOG_TLS_KEY_FILE`, `PROGLOG_TLS_SERVER_NAME`,
  *   `PROGLOG_USERNAME`, `PROGLOG_PASSWORD`, `PROGLOG_TOKEN` and `PROGLOG_TOKEN_FILE`. The `tls` and `credentials`
  *   options replace all of these.
- * - `PROGLOG_PARTITION=all`, which sets the `partition` option.
  * - `PROGLOG_RACK`, which sets the `rack` option.
  *
  * @throws `INVALID_ARGUMENT` for an invalid address or an unknown option.
@@ -86,9 +79,7 @@ export function connect(
   const hasSecurity = own.tls !== undefined || own.credentials !== undefined;
   const address = defaultAddress();
   const secured = hasSecurity ? own : withFields(own, { tls: defaultTls(), ...defaultLogin(own) });
-  const partition = own.partition ?? defaultPartition();
-  const located = withFields(secured, { rack: own.rack ?? defaultRack() });
-  return new Client(address, partition ? withFields(located, { partition }) : located);
+  return new Client(address, withFields(secured, { rack: own.rack ?? defaultRack() }));
 }
 
 function checkOwnTopic(options: AnyConnectOptions): void {

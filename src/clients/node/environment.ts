@@ -1,10 +1,9 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { ALL_PARTITIONS, asMeant, checkRack, pathAsMeant, ProglogError, withFields } from "#base";
+import { asMeant, checkRack, pathAsMeant, ProglogError, withFields } from "#base";
 import { targetOf } from "./connection/addresses.ts";
 import type { SecurityOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
-import { warnings } from "./warnings.ts";
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
@@ -49,19 +48,6 @@ export function defaultLogin(given: SecurityOptions): SecurityOptions {
   if (username === undefined) return tokens;
   const password = given.password ?? process.env["PROGLOG_PASSWORD"];
   return withFields(tokens, { username, password });
-}
-
-/**
- * Reads `PROGLOG_PARTITION`. A value other than "all" causes a warning instead of an error, because the application may
- * use this environment variable for its own purposes.
- */
-export function defaultPartition(): typeof ALL_PARTITIONS | undefined {
-  const value = variable("PROGLOG_PARTITION");
-  if (value === undefined || value === ALL_PARTITIONS) return value;
-  warnings.once(
-    `PROGLOG_PARTITION is ignored: a client accepts only "all", not ${JSON.stringify(value)}`,
-  );
-  return undefined;
 }
 
 export function defaultRack(): string | undefined {

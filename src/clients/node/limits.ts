@@ -247,25 +247,6 @@ export const topicPollMsMin = 50;
 export const topicPollMsMax = 1_000;
 export const topicPollPausePerDuration = 10;
 
-/** How often `UnnamedPartitions` rechecks the partition count of a topic that is used without naming a partition. */
-export const unnamedTopicMs = 60_000;
-/**
- * Rate limit for the partition count lookups of `UnnamedPartitions`: the burst size, and the pause between lookups once
- * the burst is used up.
- */
-export const unnamedLookupsBurstMax = 16;
-export const unnamedLookupPauseMs = 1_000;
-/**
- * When `UnnamedPartitions` looks up several topics with one `ListTopics` request, the page size is this many times the
- * number of topics. The extra room is for unrelated topics whose names sort between the wanted names.
- */
-export const unnamedListedPerTopic = 4;
-/** After this many consecutive failed lookups, `UnnamedPartitions` stops trying until `unnamedTopicMs` has passed. */
-export const unnamedLookupAttemptsMax = 5;
-/** The timeout of a partition count lookup, and how long a closing client waits for pending lookups. */
-export const unnamedLookupTimeoutMs = 2_000;
-export const unnamedCloseMs = 250;
-
 /**
  * The maximum total size of the changes in one `Schedule` call, unless a single change is larger. It is small because
  * each time a delayed record becomes due, the leader must read back the whole call that contained it.

@@ -1,15 +1,18 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
 import type { PasswordOptions, TokenOptions } from "#base";
-import type { JobIdOptions, Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
+import type {
+  ConsistencyOptions,
+  JobIdOptions,
+  Position,
+  StreamOptions,
+  WholeTopicsDefault,
+} from "#clients/core";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetrySettings } from "./retry.ts";
 import type { PriorityOptions } from "#clients/core";
 
-/**
- * Options for `connect`. To make `topic(name)` select all partitions by default, add `partition: "all"`. See
- * {@link WholeTopicConnectOptions}.
- */
+/** Options for `connect`. */
 export interface ConnectOptions extends PasswordOptions, TokenOptions {
   /**
    * The name under which `proglog clients` lists this client, and to which quotas refer. At most 255 characters.
@@ -43,8 +46,7 @@ export interface ConnectOptions extends PasswordOptions, TokenOptions {
   /** `@grpc/grpc-js` channel credentials. They replace `tls`, and cannot be combined with a password or a token. */
   readonly credentials?: ChannelCredentials | undefined;
   /**
-   * The topic for methods that are called directly on the client, such as `client.produce()`. These methods use
-   * partition 0.
+   * The topic for methods that are called directly on the client, such as `client.produce()`.
    * @defaultValue `"default"`
    */
   readonly topic?: string | undefined;
@@ -69,7 +71,7 @@ export interface ConnectOptions extends PasswordOptions, TokenOptions {
 }
 
 /**
- * Options for a client whose `topic(name)` selects all partitions. Such a client does not accept the `topic` or `log`
+ * Options for a client whose `topic(name)` returns a `WholeTopic`. Such a client does not accept the `topic` or `log`
  * option.
  */
 export interface WholeTopicConnectOptions
@@ -78,7 +80,7 @@ export interface WholeTopicConnectOptions
 export type AnyConnectOptions = ConnectOptions & Partial<WholeTopicsDefault>;
 
 export interface ProduceOptions extends CallOptions, JobIdOptions, PriorityOptions {
-  /** Append at exactly this offset; otherwise fail with `OFFSET_MISMATCH`. */
+  /** Append at exactly this offset; otherwise fail with `OFFSET_MISMATCH`. If the topic has several partitions, select one. */
   readonly expectedOffset?: number | undefined;
 }
 
@@ -100,14 +102,7 @@ export interface TopicProduceAnswer extends ProduceAnswer {
   readonly partition: number;
 }
 
-export interface ReadOptions extends CallOptions {
-  /**
-   * A `linearizable` read includes every record acknowledged to any client before the call. It needs a
-   * leader, which contacts a majority. A `stale` read uses one server's copy, which may lag but includes
-   * this client's own appends.
-   * @defaultValue `"stale"`
-   */
-  readonly consistency?: "stale" | "linearizable" | undefined;
+export interface ReadOptions extends CallOptions, ConsistencyOptions {
   /** Waits until the server has the record at this offset, such as one that another program reported. */
   readonly minOffset?: number | undefined;
   /**
@@ -117,14 +112,14 @@ export interface ReadOptions extends CallOptions {
   readonly decode?: boolean | undefined;
 }
 
-export interface OffsetsOptions extends CallOptions, Pick<ReadOptions, "consistency"> {
+export interface OffsetsOptions extends CallOptions, ConsistencyOptions {
   /** The time to look up for `atTimestamp`, in milliseconds since 1970. */
   readonly timestampMs?: number | undefined;
 }
 
 export interface RecordsOptions extends ReadOptions, StreamOptions {
   /**
-   * Where to start reading.
+   * Where to start reading. An offset needs a partition, unless the topic has only one.
    * @defaultValue `"start"`
    */
   readonly from?: Position | undefined;

@@ -19,7 +19,9 @@ async function wholeOf(found: FoundRecord): Promise<HttpRecord | undefined> {
   if (!found.isCut && !isDecoded(found)) return found;
   const { topic, partition, offset } = found;
   const signal = AbortSignal.timeout(limits.actionTimeoutMs);
-  const record = await log.topic(topic, { partition }).read(offset, { signal });
+  const record = await log
+    .topic(topic, { partition })
+    .read(offset, { consistency: "stale", signal });
   // The listed record had content. If it has none now, it was erased meanwhile.
   const hasContent = record.key !== null || record.value !== null || record.headers.length > 0;
   return record.offset === offset && hasContent ? record : undefined;

@@ -51,7 +51,7 @@ function useWhole(
     const { topic, partition, offset } = record;
     log
       .topic(topic, { partition })
-      .read(offset, { signal: own.signal, decode: form === "decoded" })
+      .read(offset, { consistency: "stale", signal: own.signal, decode: form === "decoded" })
       .then(setLoaded, (caught: unknown) => setLoaded(ProglogError.from(caught)));
     return () => own.abort();
   }, [record]);

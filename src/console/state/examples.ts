@@ -31,13 +31,13 @@ function program(...lines: readonly string[]): string {
 
 /** Set `create` if the topic may not exist yet. */
 export function appendExamples(topic: string, create = false): Record<string, string> {
-  const url = `${location.origin}/v1/records?topic=${topic}&partition=all${create ? "&create=true" : ""}`;
-  const options = `{ partition: "all"${create ? ", create: true" : ""} }`;
+  const url = `${location.origin}/v1/records?topic=${topic}${create ? "&create=true" : ""}`;
+  const options = create ? ", { create: true }" : "";
   const creation = create ? `${command(`topic create ${topic}`)}\n` : "";
   return {
     curl: `${curlPost(url, currentLogin())} \\\n  -d '{"key": "ada", "value": "a book"}'`,
     JavaScript: program(
-      `const topic = log.topic("${topic}", ${options});`,
+      `const topic = log.topic("${topic}"${options});`,
       'await topic.produce({ key: "ada", value: "a book" });',
     ),
     CLI: `${creation}echo 'ada:a book' | ${command(`produce -t ${topic} -p all -K :`)}`,

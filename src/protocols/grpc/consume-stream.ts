@@ -1,6 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
-import { ResponseSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
+import { ResponseSlot, checkOffsets, checkOnlyPartition, isBehind, tailsOf } from "#server/service";
 import type {
   ClientSession,
   RecordFormat,
@@ -44,13 +44,16 @@ async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat
     const access = openCallOf(call)?.access;
     const found = tailsOf(all, decoded, access, signal);
     const tails = found instanceof Promise ? await found : found;
+    const check =
+      decoded.partitionCount === 1 ? () => checkOnlyPartition(all.topics, tails.log) : undefined;
+    check?.();
     const request = checkOffsets(tails.log, decoded);
     if (request.minOffset !== undefined && isBehind(tails.log, request)) {
       await tails.waitFor(request.minOffset, signal(), senderOf(call));
     }
     if (call.cancelled) return;
     const { offset, maxRecords, maxBytes } = request;
-    const options = { sender: senderOf(call), format, offset, maxRecords, maxBytes };
+    const options = { sender: senderOf(call), format, offset, maxRecords, maxBytes, check };
     sink.follow(tails.viewFor(request.decode, access, options.sender).follow(sink, options));
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);

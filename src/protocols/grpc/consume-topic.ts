@@ -15,11 +15,15 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
   const sink = new GatheringSink(call, statusOf);
   try {
     const request = decodeConsumeTopicRequest(call.request);
-    const { log, topicEpoch, offsets, resumed } = request;
+    const { log, topicEpoch, linearizable, offsets, resumed } = request;
     const access = openCallOf(call)?.access;
     access?.check(log);
     const partition = Math.max(0, offsets.length - 1);
-    const all = await findPartitions(tails, { log, topicEpoch, partition }, signalOf(call));
+    const all = await findPartitions(
+      tails,
+      { log, topicEpoch, partition, linearizable },
+      signalOf(call),
+    );
     if (call.cancelled) return;
     const endOffsets = request.endOffsets.length > 0 ? request.endOffsets : undefined;
     if (endOffsets?.every((end, at) => end <= (offsets[at] as number)) === true) {

@@ -154,6 +154,7 @@ export class LogService {
       ListTopics: unary(statusOf, async (request, call) => {
         this.#checkOpen();
         const asked = decodeListTopicsRequest(request);
+        if (asked.linearizable === true) await topics.readBarrier(signalOf(call));
         return encodeListTopicsResponse(await listTopics(topics, asked, openCallOf(call)?.access));
       }),
       CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),

@@ -1,4 +1,4 @@
-/** `GET /v1/records?partition=all`: all partitions of a topic in one response. */
+/** `GET /v1/records` without a partition number: all partitions of a topic in one response. */
 import { asWholeNumber, quote } from "#api/codecs";
 import { invalid, offsetOutOfRange, withFields } from "#base";
 import { endOfRead, inPartition, isBehind } from "#server/service";
@@ -12,7 +12,7 @@ import { offsetAt, readPosition, startIn } from "./position.ts";
 import type { Position } from "./position.ts";
 import type { StreamKind } from "./record-formats.ts";
 import { checkEventIdCapacity, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
-import { partitionsIn, readTopic } from "./topics.ts";
+import { freshnessOf, partitionsIn } from "./topics.ts";
 
 /** The parameters shared with single-partition reads. */
 export interface TopicRead {
@@ -45,9 +45,9 @@ export async function consumeTopic(
   const minOffsets = readMinOffsets(query);
   const lists = [start, resumeAt, minOffsets];
   const countMin = Math.max(1, ...lists.map((list) => (isOffsets(list) ? list.length : 0)));
-  const partitions = await partitionsIn(context, query, exchange, countMin);
+  const partitions = await partitionsIn(context, query, exchange, countMin, follow);
   if (hasIds) checkEventIdCapacity(partitions.length);
-  const topic = readTopic(query);
+  const topic = freshnessOf(query, follow);
   for (const log of partitions) {
     const minOffset = minOffsets[log.partition];
     if (minOffset === undefined || !isBehind(log, withFields(topic, { minOffset }))) continue;
@@ -71,7 +71,10 @@ export async function consumeTopic(
   }
   const ahead = (log: PartitionReader): number => endOf(log) - (offsets[log.partition] as number);
   const hasRecords = (): boolean => partitions.some((log) => ahead(log) > 0);
-  if (!follow && (!hasRecords() || partitions.some((log) => ahead(log) < 0))) {
+  const isBeyond = (log: PartitionReader): boolean =>
+    (offsets[log.partition] as number) > log.highWatermark;
+  // A lagging follower must not reject an offset that the leader has already committed.
+  if (!follow && topic.linearizable === false && partitions.some(isBeyond)) {
     await context.topics.readBarrier(exchange.signal);
   }
   for (const log of partitions) {
@@ -170,7 +173,7 @@ function split(text: string, name: string): string[] {
     return parts;
   }
   throw invalid(
-    `with partition=all, "${name}" must list one offset per partition, separated by dots as in 7.0.12, not ${quote(text)}`,
+    `when reading a whole topic, "${name}" must list one offset per partition, separated by dots as in 7.0.12, not ${quote(text)}`,
   );
 }
 

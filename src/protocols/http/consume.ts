@@ -1,6 +1,6 @@
 import { asWholeNumber } from "#api/codecs";
-import { invalid, offsetOutOfRange, withFields } from "#base";
-import { endOfRead, isBehind } from "#server/service";
+import { invalid, offsetOutOfRange, ProglogError, withFields } from "#base";
+import { checkOnlyPartition, endOfRead, isBehind } from "#server/service";
 import type { PartitionReader, PartitionTails } from "#server/service";
 import { consumeTopic, sendStream } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
@@ -10,7 +10,14 @@ import { setHeldBackHeader } from "./held-back.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import { LAST_OF_ALL, STREAM_TYPES } from "./stream.ts";
 import type { StreamKind } from "./record-formats.ts";
-import { namesAllPartitions, readTopic, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+import {
+  freshnessOf,
+  namesAllPartitions,
+  namesNoPartition,
+  SELECT_PARTITION,
+  tailsIn,
+  TOPIC_PARAMETERS,
+} from "./topics.ts";
 
 const PARAMETERS = [
   "offset",
@@ -49,12 +56,35 @@ export async function consumeRecords(
     await consumeTopic(context, exchange, { query, kind, follow, limit, lastEventId });
     return;
   }
-  if (query.has("event_ids")) throw invalid('"event_ids" needs partition=all');
-  const tails = await tailsIn(context, query, exchange);
+  const isImplied = namesNoPartition(query);
+  if (!isImplied && query.has("event_ids")) {
+    throw invalid('"event_ids" cannot be combined with a partition number');
+  }
+  const tails = await tailsIn(context, query, exchange, follow);
   const { log } = tails;
+  const hasOffset = ["offset", "from", "min_offset"].some((name) =>
+    /^\d+$/.test(query.get(name) ?? ""),
+  );
+  const hasSeveral = (): boolean => (context.topics.withId(log.topicId)?.partitionCount ?? 1) > 1;
+  if (isImplied && hasSeveral()) {
+    if (hasOffset) checkOnlyPartition(context.topics, log, SELECT_PARTITION);
+    // An id without dots is from the time when the topic had one partition. It is not the next offset, but the last.
+    const isOlder = /^-?\d+$/.test(String(lastEventId));
+    const id = isOlder ? String(readLastEventId(lastEventId)) : lastEventId;
+    await consumeTopic(context, exchange, { query, kind, follow, limit, lastEventId: id });
+    return;
+  }
+  const checkNotGrown = (): void => {
+    if (!hasSeveral()) return;
+    // An `EventSource` reconnects after a retryable error, and then gets all partitions.
+    if (kind === "sse" && !hasOffset)
+      throw new ProglogError("UNAVAILABLE", "the topic has new partitions");
+    const fix = `${SELECT_PARTITION}, or continue in all with partition=all and the next offset`;
+    checkOnlyPartition(context.topics, log, fix);
+  };
   const resumeAt = readLastEventId(lastEventId);
   const minOffset = readMinOffset(query);
-  const freshness = withFields(readTopic(query), { minOffset });
+  const freshness = withFields(freshnessOf(query, follow), { minOffset });
   if (minOffset !== undefined && isBehind(log, freshness)) {
     await exchange.unlessRevoked(tails.waitFor(minOffset, exchange.signal, exchange.sender));
   }
@@ -70,7 +100,7 @@ export async function consumeRecords(
     exchange.empty(204);
     return;
   }
-  if (!follow) await checkNotBeyondEnd(tails, offset, exchange);
+  if (!follow) await checkNotBeyondEnd(tails, offset, freshness.linearizable === false, exchange);
   const endOffset = follow ? Infinity : endOfRead(log, freshness);
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   if (exchange.response.destroyed) return;
@@ -85,7 +115,8 @@ export async function consumeRecords(
     return;
   }
   sendStream(context, exchange, kind, (stream) => {
-    stream.follow(tails, { sender: exchange.sender, offset, maxRecords: left, endOffset });
+    const check = isImplied && follow ? checkNotGrown : undefined;
+    stream.follow(tails, { sender: exchange.sender, offset, maxRecords: left, endOffset, check });
     if (resumeAt === undefined && isFromEnd) stream.tellPosition(String(offset - 1));
     if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset))) {
       stream.endsWith(LAST_OF_ALL);
@@ -129,14 +160,15 @@ async function readStart(
 }
 
 /**
- * Throws if `offset` is above the high watermark. If `offset` is not readable here yet, first waits for a read barrier,
- * so that a lagging follower does not reject an offset that the leader has already committed.
+ * Throws if `offset` is above the high watermark. A stale read first waits for a read barrier in that case, so that a
+ * lagging follower does not reject an offset that the leader has already committed.
  */
 async function checkNotBeyondEnd(
   { log, all }: PartitionTails,
   offset: number,
+  isStale: boolean,
   exchange: HttpExchange,
 ): Promise<void> {
-  if (offset >= log.stableOffset) await all.topics.readBarrier(exchange.signal);
+  if (isStale && offset > log.highWatermark) await all.topics.readBarrier(exchange.signal);
   if (offset > log.highWatermark) throw offsetOutOfRange(offset, log);
 }

@@ -253,7 +253,7 @@ describe("the origin and host of a request", () => {
     assert.equal(answer.headers["access-control-allow-origin"], origin);
     assert.equal(
       answer.headers["access-control-expose-headers"],
-      "proglog-not-appended, proglog-partitions, proglog-held-back, www-authenticate",
+      "proglog-not-appended, proglog-held-back, www-authenticate",
     );
     assert.equal(answer.headers.vary, "Origin");
     const stream = await server.get("/v1/records", { origin });

@@ -2,13 +2,20 @@
 import { asWholeNumber } from "#api/codecs";
 import { partitionEnds, ProglogError, topicEpochOf, withFields } from "#base";
 import { toJson } from "#api/methods";
-import { offsetsOf, offsetsSince, serversFrom } from "#server/service";
+import { checkOnlyPartition, offsetsOf, offsetsSince, serversFrom } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import { OPENAPI } from "./openapi/document.ts";
-import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+import {
+  namesAllPartitions,
+  namesNoPartition,
+  partitionsIn,
+  SELECT_PARTITION,
+  tailsIn,
+  TOPIC_PARAMETERS,
+} from "./topics.ts";
 
 export const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_CACHED = { "cache-control": "no-store" };
@@ -42,6 +49,13 @@ export async function getOffsets(context: GatewayContext, exchange: HttpExchange
   };
   if (!namesAllPartitions(query)) {
     const { log } = await tailsIn(context, query, exchange);
+    if (namesNoPartition(query)) {
+      checkOnlyPartition(
+        context.topics,
+        log,
+        `${SELECT_PARTITION}, or list all with partition=all`,
+      );
+    }
     exchange.json(200, withFields(await jsonOf(log), { topic_epoch: topicEpochOf(log.topicId) }));
     return;
   }

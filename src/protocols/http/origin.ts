@@ -27,14 +27,12 @@ const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "
 const HOST = /^(\[[0-9a-f:.]+\]|[^\s:/?#@[\]\\]+)(?::\d{1,5})?$/i;
 const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
 const CORS_REQUEST_HEADERS = `content-type, last-event-id, authorization, traceparent, tracestate, accept, ${CLIENT_ID_HEADER}`;
-/** The topic's partition count. Sent when a request names no partition, and so gets partition 0 of several. */
-export const PARTITIONS_HEADER = "proglog-partitions";
 /**
  * Lists the committed offsets that cannot be read yet because of an open transaction, as comma-separated
  * `partition:from-to` ranges.
  */
 export const HELD_BACK_HEADER = "proglog-held-back";
-const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BACK_HEADER}, www-authenticate`;
+const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${HELD_BACK_HEADER}, www-authenticate`;
 const PREFLIGHT_SECONDS = "600";
 
 /**

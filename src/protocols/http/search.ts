@@ -6,7 +6,14 @@ import {
   recordToJson,
   rejectUnknownFields,
 } from "#api/codecs";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf, withFields } from "#base";
+import {
+  ALL_PARTITIONS,
+  DEFAULT_TOPIC,
+  invalid,
+  searchQueryOf,
+  severalPartitions,
+  withFields,
+} from "#base";
 import type { SearchPage, SearchQuery } from "#base";
 import { jsonFieldsOf, toJson } from "#api/methods";
 import { searchRecords } from "#server/service";
@@ -17,7 +24,7 @@ import type { HttpExchange } from "./exchange.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { readPosition } from "./position.ts";
-import { namesAllPartitions, readTopic, setPartitionsHeader } from "./topics.ts";
+import { lookupOf, namesNoPartition, SELECT_PARTITION } from "./topics.ts";
 
 const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode"];
 
@@ -28,11 +35,11 @@ const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode
  */
 export async function search(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, PARAMETERS);
-  const { log, partition = 0, topicEpoch, linearizable } = readTopic(query);
+  const { log, partition, topicEpoch, linearizable } = lookupOf(query);
   const asked = readSearch(await exchange.readBody("BATCH_TOO_LARGE"));
   const request = {
     log,
-    partition: namesAllPartitions(query) ? ALL_PARTITIONS : partition,
+    partition: partition ?? ALL_PARTITIONS,
     topicEpoch,
     linearizable,
     decode: readFlag(query, "decode"),
@@ -46,7 +53,10 @@ export async function search(context: GatewayContext, exchange: HttpExchange): P
     async () => {
       const page = await searchRecords(context.tails, request, caller);
       exchange.throwIfRevoked();
-      setPartitionsHeader(context, query, exchange);
+      const hasOffset = typeof asked.from === "number" || typeof asked.to === "number";
+      if (hasOffset && namesNoPartition(query) && page.from.length > 1) {
+        throw severalPartitions(log, page.from.length, SELECT_PARTITION);
+      }
       const json = pageToJson(page, log || DEFAULT_TOPIC);
       exchange.consumed(log, Buffer.byteLength(json));
       exchange.respond(200, JSON_TYPE, json);

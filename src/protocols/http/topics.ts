@@ -2,13 +2,12 @@
 import { asWholeNumber, quote } from "#api/codecs";
 import type { RequestedTopic } from "#api/codecs";
 import { ALL_PARTITIONS, invalid, withFields } from "#base";
-import type { AppendTarget, TopicState } from "#base";
+import type { AppendTarget } from "#base";
 import { findPartitions, tailsOf, targetOf } from "#server/service";
 import type { PartitionReader, PartitionTails } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
-import { PARTITIONS_HEADER } from "./origin.ts";
 
 export const TOPIC_PARAMETERS: readonly string[] = [
   "topic",
@@ -32,14 +31,41 @@ export async function tailsIn(
   context: GatewayContext,
   query: Query,
   exchange: HttpExchange,
+  follow: boolean = false,
 ): Promise<PartitionTails> {
-  const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
-  setPartitionsHeader(context, query, exchange);
+  const tails = await tailsOf(
+    context.tails,
+    lookupOf(query, follow),
+    undefined,
+    () => exchange.signal,
+  );
   return tails.viewFor(readFlag(query, "decode"), exchange.access, exchange.sender);
 }
 
 export function namesAllPartitions(query: Query): boolean {
   return query.get("partition") === ALL_PARTITIONS;
+}
+
+/** Whether the request leaves it to the server to use all partitions, if the topic has several. */
+export function namesNoPartition(query: Query): boolean {
+  return !query.has("partition");
+}
+
+/** The advice for a request that has a single offset, but no partition. */
+export const SELECT_PARTITION = "select one, as in partition=0";
+
+/** Unless the query string says otherwise, a read that ends first catches up with the leader. */
+export function lookupOf(
+  query: Query,
+  follow: boolean = false,
+): RequestedTopic & { readonly linearizable: boolean } {
+  const topic = readTopic(query);
+  return withFields(topic, { linearizable: topic.linearizable ?? !follow });
+}
+
+/** The consistency that decides where a read ends, or where it starts with `from=end`. See `endOfRead`. */
+export function freshnessOf(query: Query, follow: boolean): ReturnType<typeof readTopic> {
+  return follow ? lookupOf(query, follow) : readTopic(query);
 }
 
 /**
@@ -51,10 +77,11 @@ export async function partitionsIn(
   query: Query,
   exchange: HttpExchange,
   countMin: number = 1,
+  follow: boolean = false,
 ): Promise<PartitionReader[]> {
   const logs = await findPartitions(
     tails,
-    withFields(readTopic(query), { partition: countMin - 1 }),
+    withFields(lookupOf(query, follow), { partition: countMin - 1 }),
     exchange.signal,
   );
   return readFlag(query, "decode")
@@ -62,32 +89,15 @@ export async function partitionsIn(
     : logs;
 }
 
-/**
- * A request without `partition` uses partition 0. If the topic has others, a response header reports the partition
- * count.
- */
-export function setPartitionsHeader(
-  { topics }: GatewayContext,
-  query: Query,
-  exchange: HttpExchange,
-  countOf: (topic: TopicState) => number = ({ partitionCount }) => partitionCount,
-): void {
-  const topic = query.get("topic");
-  if (topic === undefined || query.has("partition")) return;
-  const state = topics.named(topic);
-  const count = state === undefined ? 1 : countOf(state);
-  if (count > 1) {
-    exchange.headers = withFields(exchange.headers, { [PARTITIONS_HEADER]: String(count) });
-  }
-}
-
-/** Returns the topic and partition to append to. For `partition=all`, returns partition 0. */
+/** Returns the topic and partition to append to. Without a partition number, returns partition 0. */
 export function targetIn({ topics }: GatewayContext, query: Query): AppendTarget {
   const { log, partition } = readTopic(query);
   return targetOf({ log, partition, create: readFlag(query, "create") }, undefined, topics);
 }
 
-export function readTopic(query: Query): RequestedTopic & { readonly linearizable: boolean } {
+export function readTopic(
+  query: Query,
+): RequestedTopic & { readonly linearizable: boolean | undefined } {
   const log = query.get("topic") ?? "";
   const numberIn = (name: string): number | undefined => {
     const text = query.get(name);
@@ -104,6 +114,6 @@ export function readTopic(query: Query): RequestedTopic & { readonly linearizabl
     partition: partition === ALL_PARTITIONS ? undefined : numberIn("partition"),
     topicEpoch: numberIn("topic_epoch"),
     topicEpochMin: numberIn("topic_epoch_min"),
-    linearizable: readFlag(query, "linearizable") ?? false,
+    linearizable: readFlag(query, "linearizable"),
   };
 }

@@ -23,7 +23,7 @@ import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
 import type { Run } from "./tails/page.ts";
 import type { PartitionTails, Tails } from "./tails/tails.ts";
-import { isBehind, tailsOf } from "./targets.ts";
+import { checkOnlyPartition, isBehind, tailsOf } from "./targets.ts";
 import type { PartitionReader } from "./topics.ts";
 
 /** A read request whose offsets are safe integers. */
@@ -178,6 +178,7 @@ export async function consume(
   const decoded = decodeConsumeRequest(bytes);
   const found = tailsOf(all, decoded, access, signal);
   const tails = found instanceof Promise ? await found : found;
+  if (decoded.partitionCount === 1) checkOnlyPartition(all.topics, tails.log);
   const request = checkOffsets(tails.log, decoded);
   if (request.minOffset !== undefined && isBehind(tails.log, request)) {
     await tails.waitFor(request.minOffset, signal(), reader.sender);

@@ -93,6 +93,7 @@ export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
 export { type PartitionTails, Tails } from "./tails/tails.ts";
 export { type TopicSink, WholeTopicStream, type TopicStreamOptions } from "./tails/topic-stream.ts";
 export {
+  checkOnlyPartition,
   type Access,
   findPartition,
   endOfRead,

@@ -1,12 +1,15 @@
 /** Resolves the partition that a gRPC or HTTP request names. */
 import type { RequestedTarget, RequestedTopic } from "#api/codecs";
 import {
+  acknowledgedEnd,
   checkNotInternal,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   isInternalName,
   missingPartition,
+  partitionEnds,
   ProglogError,
+  severalPartitions,
   topicEpochOf,
   unknownPartition,
 } from "#base";
@@ -102,13 +105,21 @@ export function isBehind(log: PartitionReader, request: Freshness): boolean {
 }
 
 /**
- * Returns the end offset for a read that does not wait for new appends. This is normally the stable offset. A request
- * with `linearizable` or `minOffset` can need records beyond it, and the read then waits for the open transactions that
- * block those records.
+ * Returns the end offset for a read that does not wait for new appends. If it is beyond the stable offset, the read
+ * waits for the open transactions. By default, that happens only if acknowledged records follow them. `linearizable`
+ * also waits for the transactions' own records, and a stale read only for the record at `minOffset`.
  */
 export function endOfRead(log: PartitionReader, request: Freshness): number {
   if (request.linearizable === true) return log.highWatermark;
-  return Math.max(log.stableOffset, neededEnd(log, request));
+  const end =
+    request.linearizable === false ? log.stableOffset : acknowledgedEnd(partitionEnds(log));
+  return Math.max(end, neededEnd(log, request));
+}
+
+/** Throws if the partition's topic has other partitions, which a read of this one would miss. */
+export function checkOnlyPartition(topics: Topics, log: PartitionReader, fix?: string): void {
+  const count = topics.withId(log.topicId)?.partitionCount ?? 1;
+  if (count > 1) throw severalPartitions(log.topic, count, fix);
 }
 
 /** How up to date the data for a request must be. */

@@ -902,6 +902,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [1, "prefix", "string"],
     [2, "after", "string"],
     [3, "limit", "uint32"],
+    [11, "consistency", "enum", { name: "linearizable", words: ["stale","linearizable"], hasZeroWord: true, isConverted: true, absent: "omitted", isNotInJson: true }],
   ],
   "CompactionRound": [
     [1, "time_ms", "uint64", { isMeasured: true }],
@@ -1109,6 +1110,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [2, "end_offsets", "uint64", { isList: true }],
     [3, "resumed", "uint64", { isList: true }],
     [10, "log", "string"],
+    [11, "consistency", "enum", { name: "linearizable", words: ["stale","linearizable"], hasZeroWord: true, isConverted: true, absent: "omitted" }],
     [22, "topic_epoch", "uint64", { absent: "undefined" }],
     [30, "decode", "bool"],
   ],

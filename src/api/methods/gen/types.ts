@@ -39,6 +39,7 @@ export interface Messages {
     readonly prefix: string;
     readonly after: string;
     readonly limit: number;
+    readonly linearizable?: boolean;
   };
   CompactionRound: CompactionRound;
   PartitionCompaction: PartitionCompaction;
@@ -126,6 +127,7 @@ export interface Messages {
     readonly endOffsets: readonly number[];
     readonly resumed: readonly number[];
     readonly log: string;
+    readonly linearizable?: boolean;
     readonly topicEpoch: number | undefined;
     readonly decode: boolean;
   };
@@ -162,6 +164,7 @@ export interface ValueOf {
   "GetOffsetsRequest.consistency": boolean;
   "GetOffsetsResponse.consistency": boolean;
   "GetOffsetsResponse.partitions": Messages["GetOffsetsResponse"];
+  "ListTopicsRequest.consistency": boolean;
   "PartitionCompaction.last_round": CompactionRound;
   "Partition.compaction": PartitionCompaction;
   "Topic.partitions": PartitionInfo;
@@ -191,6 +194,7 @@ export interface ValueOf {
   "SearchResponse.stopped_by": SearchLimit;
   "ScheduleRequest.changes": ScheduleChange;
   "ScheduleResponse.results": ScheduleResult;
+  "ConsumeTopicRequest.consistency": boolean;
 }
 
 /** What protobuf has for a converted field, or for an item of its list. */
@@ -198,6 +202,7 @@ export interface WireOf {
   "ResetGroupRequest.to": { readonly case: "position"; readonly value: number } | { readonly case: "offset"; readonly value: number } | { readonly case: "timestampMs"; readonly value: number };
   "GetOffsetsRequest.consistency": number;
   "GetOffsetsResponse.consistency": number;
+  "ListTopicsRequest.consistency": number;
   "WorkResult.outcome": number;
   "WorkResult.outputs": Messages["WorkOutput"];
   "WorkSettings.from": { readonly case: "fromEdge"; readonly value: number } | { readonly case: "fromTimestampMs"; readonly value: number } | { readonly case: "fromOffsets"; readonly value: readonly number[] };
@@ -209,4 +214,5 @@ export interface WireOf {
   "SearchRequest.consistency": number;
   "SearchResponse.records": Messages["FoundRecord"];
   "SearchResponse.stopped_by": number;
+  "ConsumeTopicRequest.consistency": number;
 }

@@ -105,8 +105,6 @@ export interface CallOptions {
 
 export interface UnaryOptions extends CallOptions {
   readonly timeoutMs: number;
-  /** Marks an internal call of the client, which `endCalls` does not affect. */
-  readonly isBackground?: boolean;
   /** Overrides the method's default route. */
   readonly route?: Route;
   /** The call must end by this time on the `performance.now()` clock, even if a quota delays it. */
@@ -178,10 +176,8 @@ export class Connection {
   readonly #freezes: FreezeWatch | undefined;
   readonly #files: TlsFiles | undefined;
   readonly #cancels = new Set<() => void>();
-  readonly #backgroundCancels = new Set<() => void>();
   readonly #pools = new Map<string, StreamPool>();
   #closed = false;
-  #isChannelClosed = false;
 
   /**
    * Throws `INVALID_ARGUMENT` for an invalid address or rack, and `CONFIGURATION` for TLS material or
@@ -362,8 +358,7 @@ export class Connection {
     return new Promise<T>((resolve, reject) => {
       let isOver = false;
       let endThrottled: (() => void) | undefined;
-      const cancels = options.isBackground === true ? this.#backgroundCancels : this.#cancels;
-      if (options.isBackground !== true || this.#isChannelClosed) this.#assertOpen(options.signal);
+      this.#assertOpen(options.signal);
       const { path, requestSerialize, responseDeserialize } = METHODS[name];
       const leave = (): void => {
         reject(new ProglogError("UNAVAILABLE", `${serverOf(call)} is not ready`));
@@ -404,7 +399,7 @@ export class Connection {
           }
         },
       );
-      const release = this.#track(() => call.cancel(), options.signal, cancels);
+      const release = this.#track(() => call.cancel(), options.signal);
       if (throttled === undefined) return;
       call.on("metadata", (metadata) => {
         if (!isOver && metadata.get(THROTTLE_HEADER).length > 0) endThrottled = throttled.begin();
@@ -477,18 +472,11 @@ export class Connection {
     return { call, release: this.#trackStream(call, token), routing, token };
   }
 
-  /** Cancels the running calls and rejects new ones, with `CLOSED`. Background calls continue. */
-  endCalls(): void {
+  /** Cancels all calls, which fail with `CLOSED`, and closes the connections. */
+  close(): void {
     this.#closed = true;
     for (const cancel of this.#cancels) cancel();
     this.#cancels.clear();
-  }
-
-  /** Cancels all calls, which fail with `CLOSED`, and closes the connections. */
-  close(): void {
-    this.endCalls();
-    this.#isChannelClosed = true;
-    for (const cancel of this.#backgroundCancels) cancel();
     this.#files?.close();
     this.#freezes?.close();
     this.#grpc.close();
@@ -584,11 +572,11 @@ export class Connection {
     };
   }
 
-  #track(cancel: () => void, signal?: AbortSignal, cancels = this.#cancels): () => void {
-    cancels.add(cancel);
+  #track(cancel: () => void, signal?: AbortSignal): () => void {
+    this.#cancels.add(cancel);
     const unsubscribe = onAbort(signal, cancel);
     return () => {
-      cancels.delete(cancel);
+      this.#cancels.delete(cancel);
       unsubscribe();
     };
   }

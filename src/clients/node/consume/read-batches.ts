@@ -26,6 +26,8 @@ export interface ReadRange extends RequestedTopic {
   /** Keep reading records that are appended after the read has started. */
   readonly follow: boolean;
   readonly linearizable: boolean;
+  /** If 1, the read fails as soon as the topic has several partitions. */
+  readonly partitionCount?: number | undefined;
   readonly decode?: boolean | undefined;
   readonly minOffset: number | undefined;
   readonly signal: AbortSignal | undefined;

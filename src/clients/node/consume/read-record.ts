@@ -21,7 +21,7 @@ export interface LogRecord extends DecodedRecord {
  * A record returned by a read. `record.text()` returns its value as text, and `record.json<Order>()` parses it as JSON.
  *
  * The byte arrays are views into the server's response, so copy them if you keep them for long. `topic` and `partition`
- * are enumerable only if you read with `partition: "all"`.
+ * are enumerable only if you read several partitions, or with `partition: "all"`.
  */
 export interface ReadRecord extends LogRecord, TopicPartition, ValueReader {}
 

@@ -20,6 +20,8 @@ export interface PartitionProgress extends TopicPartition {
   position: number;
   /** Records from this offset on are not returned. */
   readonly end: number;
+  /** Replaces the stream's own way to create records. */
+  readonly makers?: RecordMakers;
 }
 
 /** One partition's batches in a response message. */
@@ -190,7 +192,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       this.#openBatch(batch);
     }
     const progress = this.#progress;
-    const makers = this.#makers;
+    const makers = progress.makers ?? this.#makers;
     const record =
       this.#returnedCount < PLAIN_RECORDS
         ? makers.plain(cursor, this.#term, progress)

@@ -5,6 +5,7 @@ import {
   type TopicOffsets,
 } from "#api/codecs";
 import { reading, withFields } from "#base";
+import { isLinearizable } from "#clients/core";
 import type { Calls } from "../calls.ts";
 import type { OffsetsOptions } from "../options.ts";
 import { PartitionReader } from "./partition-reader.ts";
@@ -17,8 +18,8 @@ export function topicOffsets(
   countMin?: number,
 ): Promise<TopicOffsets[]> {
   return reading(async () => {
-    const count = countMin ?? (await calls.counts.forRead(log, options));
-    const linearizable = options.consistency === "linearizable";
+    const linearizable = isLinearizable(options);
+    const count = countMin ?? (linearizable ? 1 : await calls.counts.forRead(log, options));
     let topicEpochMin = 0;
     for (let partition = 0; partition < count; partition++) {
       topicEpochMin = Math.max(topicEpochMin, calls.ownEnd({ log, partition }).topicEpoch ?? 0);
@@ -35,8 +36,7 @@ export function topicOffsets(
     // Fall back to one request per partition. This is needed for a lookup by timestamp, where each partition needs its
     // own timeout, and for servers up to 0.3.0, which return only one partition per request.
     const { topicEpoch: epoch } =
-      all[0] ??
-      (await new PartitionReader(calls, target).offsetsOfOneServer(options, linearizable));
+      all[0] ?? (await new PartitionReader(calls, target).storedOffsets(options));
     // If the topic has just been recreated, this count may belong to the new topic. That is safe, because the requests
     // below carry the old topic's epoch, and would fail.
     const length = all.length || (await calls.counts.forRead(log, options));

@@ -12,7 +12,14 @@ import {
   unknownPartition,
   withFields,
 } from "#base";
-import { checkStart, isBeyondEnd, type KnownOffsets, neededEnd, planRead } from "#clients/core";
+import {
+  checkStart,
+  isBeyondEnd,
+  isLinearizable,
+  type KnownOffsets,
+  neededEnd,
+  planRead,
+} from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import { decodeServerResponse } from "../connection/connection.ts";
@@ -40,7 +47,7 @@ export class TopicStream extends RecordStream {
   /** @private Made by `WholeTopic.records`. */
   constructor(calls: Calls, topic: string, options: TopicRecordsOptions, topicEpoch?: number) {
     const reader = new WholeTopicReader(calls, topic, options, topicEpoch);
-    super((signal) => reader.messages(signal), options, TOPIC_RECORDS, options.limit);
+    super((signal) => reader.messages(signal), options, undefined, options.limit);
     this.#reader = reader;
   }
 
@@ -62,7 +69,7 @@ interface Partition extends PartitionProgress {
  * newer servers can reject it for lack of capacity. The reader then falls back to short per-partition streams, and
  * implements `follow` by polling for new records.
  */
-class WholeTopicReader implements ResumableRead<Part[]> {
+export class WholeTopicReader implements ResumableRead<Part[]> {
   readonly method = "ConsumeTopic";
   readonly follow: boolean;
   signal: AbortSignal | undefined;
@@ -120,7 +127,8 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   async #addPartitions(from: Start, countMin?: number): Promise<void> {
     const { log } = this.#target;
     const timestampMs = isDate(from) ? from.getTime() : undefined;
-    const ask = (consistency = this.#options.consistency): Promise<TopicOffsets[]> =>
+    const isCurrent = isLinearizable(this.#options);
+    const ask = (consistency: "stale" | "linearizable"): Promise<TopicOffsets[]> =>
       topicOffsets(
         this.#calls,
         this.#target,
@@ -131,7 +139,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
       const needed = neededEnd(this.#calls.ownEnd({ log, partition }), offsets.topicEpoch);
       return { partition, offsets, needed };
     };
-    let all = await ask();
+    let all = await ask(isCurrent ? "linearizable" : "stale");
     this.#target = { log, topicEpoch: all[0]?.topicEpoch };
     if (isList(from)) {
       if (from.length > all.length) {
@@ -139,7 +147,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
       }
       const isShort = (offsets: TopicOffsets, at: number): boolean =>
         isBeyondEnd(from[at] ?? 0, knownOf(offsets, at));
-      if (!this.follow && all.some(isShort)) all = await ask("linearizable");
+      if (!this.follow && !isCurrent && all.some(isShort)) all = await ask("linearizable");
     }
     const first = this.#partitions.length;
     const added = all.slice(first).map((offsets, at): Partition => {
@@ -151,7 +159,8 @@ class WholeTopicReader implements ResumableRead<Part[]> {
         // With `follow`, a read may start at an offset that this server does not have yet.
         if (!this.follow || typeof position !== "number") checkStart(start, known);
         this.#heldBack.push(...heldBack);
-        return { topic: log, partition, position: start, end, cursor: new BatchCursor(start) };
+        const cursor = new BatchCursor(start);
+        return { topic: log, partition, position: start, end, cursor, makers: TOPIC_RECORDS };
       } catch (error) {
         throw inPartition(error, partition);
       }
@@ -173,6 +182,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
         endOffsets: this.follow ? [] : all.map(({ end }) => end),
         resumed: all.filter(({ cursor }) => cursor.resume()).map(({ partition }) => partition),
         decode: this.#options.decode === true,
+        linearizable: isLinearizable(this.#options),
       }),
     );
   }
@@ -258,8 +268,9 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     const { follow, signal } = this;
     const { decode } = this.#options;
     const range = { partition, from: cursor.next, end, bytesMax, follow, signal, decode };
-    // No consistency options are needed, because the range already covers every record that the read must see.
-    const target = withFields(this.#target, { linearizable: false, minOffset: undefined });
+    // The range covers every record that the read must see, but a lagging server could miss an erasure.
+    const linearizable = isLinearizable(this.#options);
+    const target = withFields(this.#target, { linearizable, minOffset: undefined });
     try {
       for await (const batches of readBatches(this.#calls, withFields(target, range), cursor)) {
         yield [{ progress, batches }];
@@ -286,7 +297,8 @@ class WholeTopicReader implements ResumableRead<Part[]> {
           performance.now() +
           Math.min(Math.max(pauseMs, limits.topicPollMsMin), limits.topicPollMsMax);
         if (ends !== undefined) return ends;
-        await new PartitionReader(this.#calls, this.#target).offsetsOfOneServer({ signal });
+        const first = new PartitionReader(this.#calls, withFields(this.#target, { partition: 0 }));
+        await first.storedOffsets({ consistency: "stale", signal });
         return [];
       } catch (caught) {
         const error = ProglogError.from(caught);

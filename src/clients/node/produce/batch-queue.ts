@@ -1,4 +1,4 @@
-import { type CountedResponse, encodeProduceBatchHead, type RequestedTarget } from "#api/codecs";
+import { type BatchResponse, encodeProduceBatchHead, type RequestedTarget } from "#api/codecs";
 import {
   assert,
   type BatchBuilder,
@@ -14,6 +14,7 @@ import {
   ProglogError,
   type RecordInput,
   recordSize,
+  severalPartitions,
   withFields,
 } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
@@ -25,6 +26,7 @@ import {
   isContradictory,
   type PriorityChoice,
   type SendTarget,
+  spansPartitions,
   targetOfChoice,
 } from "./send-target.ts";
 
@@ -43,8 +45,8 @@ export interface BatchQueueOptions {
   readonly compressor: Compressor | undefined;
   /** Called when a batch has finished compressing and is ready to send. */
   readonly compressed: () => void;
-  /** Called when a batch is acknowledged, if the application sent any of its records without specifying a partition. */
-  readonly unnamed: (topic: string, partitionCount: number | undefined) => void;
+  /** The partition count to assume for a topic until the leader corrects it. Default: 1. */
+  readonly assumedCount?: (topic: string) => number;
 }
 
 /** A request, and its size without compression. */
@@ -73,7 +75,7 @@ interface Moving extends Placement {
   readonly record: RecordInput;
 }
 
-/** The state for a topic used with `partition: "all"`, where each record's key determines its partition. */
+/** The state for a topic used without a partition, where each record's key determines its partition. */
 interface WholeTopic {
   readonly target: SendTarget;
   readonly partitions: readonly Destination[];
@@ -88,7 +90,7 @@ interface WholeTopic {
  *
  * - A batch is kept until it is acknowledged, so that it can be resent.
  * - A sealed batch never changes, so a retry has the same bytes and the same sequence number.
- * - With `partition: "all"`, each batch includes the partition count for which it was built. If the server rejects that
+ * - Without a partition, each batch includes the partition count for which it was built. If the server rejects that
  *   count as outdated, all buffered records of the topic are repartitioned, in their original order. The same
  *   holds for whether the topic has priorities, which all its batches state once a record has had a priority.
  * - The buffer has a byte limit and a record limit. It exceeds `bufferBytesMax` only to hold one record that is larger
@@ -155,7 +157,7 @@ export class BatchQueue {
     this.#options = options;
     const { target, batchBytesMax } = options;
     this.#own = new Destination(
-      withFields(target, { isWholeTopic: false }),
+      withFields(target, { partition: target.partition ?? 0, isWholeTopic: false }),
       target.isWholeTopic === true,
     );
     this.#unplaced = new Destination(target, true);
@@ -210,7 +212,7 @@ export class BatchQueue {
     const partitions = Array.from({ length: count }, (_, partition) =>
       this.#destinationOf({ log, partition, create }),
     );
-    for (const destination of partitions) destination.hasTopicAcks = true;
+    if (count > 1) for (const destination of partitions) destination.hasTopicAcks = true;
     const keylessPartition = Math.floor(Math.random() * count);
     this.#wholeTopics.set(log, { target, partitions, keyless: undefined, keylessPartition });
     this.#uncounted.delete(log);
@@ -284,7 +286,7 @@ export class BatchQueue {
     if (whole !== undefined) this.setPartitionsCount(whole, count);
     const moving = batches.flatMap((from) => {
       assert(from.placed !== undefined, "after one batch of a topic, all can be repartitioned");
-      // A batch without a count was sealed before its topic was used with `partition: "all"`.
+      // A batch without a count was sealed before its topic was used without a partition.
       const hasCount = from.placed.count > 0;
       return decodeBatch(from.placed.plain).map((record, at) => {
         const choice = from.choices?.get(at);
@@ -331,6 +333,15 @@ export class BatchQueue {
   expectOffset(offset: number): void {
     assert(this.isEmpty, "the expected offset is part of a sealed batch");
     this.#own.expectedOffset = offset;
+    // If the topic has several partitions, the leader then rejects the next batch.
+    if (spansPartitions(this.#options.target)) this.setPartitionsCount(this.#options.target, 1);
+  }
+
+  /** Replaces the leader's rejection if its cause is that `expectOffset` was called without a partition. */
+  explained(error: ProglogError): ProglogError {
+    const { topic, expectedOffset } = this.#own;
+    const count = expectedOffset === undefined ? 1 : (partitionCountIn(error, topic) ?? 1);
+    return count > 1 && error.notAppended ? severalPartitions(topic, count) : error;
   }
 
   get isStamping(): boolean {
@@ -376,7 +387,11 @@ export class BatchQueue {
     if (bytes > this.#options.bufferBytesMax && !this.isEmpty) return undefined;
     const nowMs = record.timestampMs ? 0 : this.#now();
     this.#options.compressor?.checkTopic(target.log);
-    const isUncounted = target.isWholeTopic === true && !this.#wholeTopics.has(target.log);
+    const isNew = spansPartitions(target) && !this.#wholeTopics.has(target.log);
+    const isUncounted = isNew && (target.isWholeTopic === true || this.#uncounted.has(target.log));
+    if (isNew && !isUncounted) {
+      this.setPartitionsCount(target, this.#options.assumedCount?.(target.log) ?? 1);
+    }
     if (!isUncounted && this.#uncounted.size === 0) {
       return this.#place(record, target, nowMs, choice);
     }
@@ -384,7 +399,7 @@ export class BatchQueue {
     // `#destinationOf` throws if the producer uses too many partitions. Call it now, so that only this record fails.
     // Otherwise it would throw later, while all records in `#unplaced` are being moved to their partitions.
     const placed = choice === undefined ? target : targetOfChoice(choice);
-    if (placed.isWholeTopic !== true) this.#destinationOf(placed);
+    if (!spansPartitions(placed)) this.#destinationOf(placed);
     if (!this.#add(this.#unplaced, record, nowMs)) return undefined;
     if (isUncounted && !this.#uncounted.has(target.log)) this.#uncounted.set(target.log, target);
     this.#unplacedTargets.push({ target, choice });
@@ -399,9 +414,9 @@ export class BatchQueue {
   ): Sent | undefined {
     const target = choice === undefined ? named : targetOfChoice(choice);
     const whole = this.#wholeTopicOf(target);
-    const isByKey = whole !== undefined && target.isWholeTopic === true;
+    const isByKey = whole !== undefined && spansPartitions(target);
     const destination = isByKey ? destinationOfKey(whole, record.key) : this.#destinationOf(target);
-    if (choice?.applies === true) destination.hasTopicAcks = true;
+    if (choice?.applies === true || target.isWholeTopic === true) destination.hasTopicAcks = true;
     if (target.create === true && destination.target.create !== true) {
       destination.target = Object.assign({}, destination.target, { create: true });
     }
@@ -414,11 +429,11 @@ export class BatchQueue {
     }
     const sent = this.#lastIn(destination);
     const batch = destination.open as PendingBatch;
-    if (target.partition === undefined) batch.hasUnnamed = true;
     if (isByKey && (record.key ?? null) === null) whole.keyless = batch;
     const at = (destination.builder as BatchBuilder).count - 1;
     if (choice !== undefined) (batch.choices ??= new Map()).set(at, choice);
-    if (whole !== undefined || this.#assumptionOf(destination) !== undefined) {
+    // The batches of a single partition are in order already.
+    if ((whole?.partitions.length ?? 1) > 1 || this.#assumptionOf(destination) !== undefined) {
       (batch.serials ??= [])[at] = this.#placedCount++;
     }
     if (whole !== undefined && !isByKey) (batch.chosen ??= new Set()).add(at);
@@ -540,7 +555,7 @@ export class BatchQueue {
   }
 
   /** Resolves the oldest in-flight batch with the server's response. Returns the batch's topic and partition. */
-  acknowledge(result: CountedResponse): RequestedTarget {
+  acknowledge(result: BatchResponse): RequestedTarget {
     const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
     if (batch?.recordCount !== result.recordCount) {
       throw new ProglogError(
@@ -551,7 +566,6 @@ export class BatchQueue {
     this.#forget(1);
     batch.settle({ result });
     this.#reuse(batch);
-    if (batch.hasUnnamed) this.#options.unnamed(batch.destination.topic, result.partitionCount);
     return batch.destination.target;
   }
 

@@ -49,7 +49,6 @@ function newQueue(bufferBytesMax: number): BatchQueue {
     bufferBytesMax,
     compressor: undefined,
     compressed: () => undefined,
-    unnamed: () => undefined,
   });
 }
 

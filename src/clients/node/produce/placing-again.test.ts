@@ -29,7 +29,6 @@ class Buffered {
     bufferBytesMax: 100_000,
     compressor: undefined,
     compressed: () => undefined,
-    unnamed: () => undefined,
   });
 
   constructor() {

@@ -1,10 +1,5 @@
 /** Atomic appends to several partitions. */
-import {
-  type BatchResponse,
-  decodeProduceAllResponse,
-  encodeProduceAllRequest,
-  type RequestedTarget,
-} from "#api/codecs";
+import { type BatchResponse, decodeProduceAllResponse, encodeProduceAllRequest } from "#api/codecs";
 import {
   ALL_PARTITIONS,
   BatchBuilder,
@@ -21,6 +16,7 @@ import {
   type RecordHeader,
   type RecordInput,
   recordSize,
+  severalPartitions,
   TestLink,
   withFields,
 } from "#base";
@@ -30,15 +26,15 @@ import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { notSent } from "../not-sent.ts";
 import { isNotAppended } from "../retry.ts";
+import { type SendTarget, spansPartitions } from "./send-target.ts";
 import { withTrace } from "./trace-headers.ts";
 
 /** The records for one topic in a `produceAll` call. */
 export interface TopicAppend extends PriorityOptions {
   readonly topic: string;
   /**
-   * The partition to append to. With `"all"`, each record's key determines its partition, and all records without a key
-   * go to the same partition.
-   * @defaultValue `"all"` if set in `connect`; otherwise 0
+   * The partition to append to. Without it, or with `"all"`, each record's key determines its partition, and all records
+   * without a key go to the same partition.
    */
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
   readonly records: readonly ProducerRecord[];
@@ -53,7 +49,7 @@ export interface AppendResult {
   readonly partition?: number;
   /** The offset of the first record. */
   readonly offset: number;
-  /** Only with `partition: "all"`: the first offset in each partition, in the order of first use. */
+  /** The first offset in each partition, in the order of first use, if keys chose among several or with `"all"`. */
   readonly partitions?: readonly { readonly partition: number; readonly offset: number }[];
 }
 
@@ -77,7 +73,7 @@ const PART_OVERHEAD_BYTES = 128;
  */
 const CHECKED = { recordBytesMax: limits.largeRecordBytesMax };
 
-interface Part extends RequestedTarget {
+interface Part extends SendTarget {
   readonly batch: Uint8Array;
   readonly expectedOffset: number | undefined;
 }
@@ -89,12 +85,9 @@ export async function produceAll(
 ): Promise<AppendResult[]> {
   checkArray("the appends", appends, USAGE);
   const plain = appends.map((each) => partOf(calls, each));
-  const isWhole = appends.map(
-    ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
-  );
   const headers = calls.traceHeaders();
-  const traced = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
-  const append = () => placeAndAppend(calls, appends, traced, isWhole, signal);
+  const traced = headers === undefined ? plain : tracedIfFits(calls, plain, headers);
+  const append = () => placeAndAppend(calls, appends, traced, signal);
   return appends.some(hasPriority)
     ? calls.priorities.repeatIfOutdated(append, appends.length)
     : append();
@@ -108,7 +101,6 @@ async function placeAndAppend(
   calls: Calls,
   appends: readonly TopicAppend[],
   traced: readonly Part[],
-  isWhole: readonly boolean[],
   signal: AbortSignal | undefined,
 ): Promise<AppendResult[]> {
   const placements = appends.some(hasPriority)
@@ -128,7 +120,8 @@ async function placeAndAppend(
     const { found: partition = part.partition, assumesPriorities } = placements[at];
     return withFields(part, { partition, assumesPriorities });
   });
-  const isByKey = (at: number): boolean => isWhole[at] === true && chosen[at] === undefined;
+  const isByKey = (at: number): boolean =>
+    spansPartitions(traced[at] as Part) && chosen[at] === undefined;
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
     const responses = await sendParts(calls, parts.flat(), signal);
     let next = 0;
@@ -139,12 +132,15 @@ async function placeAndAppend(
       }));
       const offset = partitions[0]?.offset as number;
       const partition = chosen[at];
-      const result = isWhole[at] === true ? { offset, partitions } : { offset };
+      const { isWholeTopic = false, partitionCount = 1 } = topicParts[0] as Part;
+      const result = isWholeTopic || partitionCount > 1 ? { offset, partitions } : { offset };
       return partition === undefined ? result : withFields(result, { partition });
     });
   };
-  for (const part of given) calls.unnamed.used(part);
   const whole = given.filter((_, at) => isByKey(at));
+  // Only the leader may decide that an expected offset is ambiguous, because the topic may have been recreated.
+  for (const { log, expectedOffset } of whole)
+    if (expectedOffset !== undefined) calls.counts.forget(log);
   return calls.counts.appendWith(whole, signal, (counts) => {
     let next = 0;
     return append(
@@ -171,7 +167,7 @@ export async function sendParts(
 }
 
 /**
- * Validates one append, and encodes its records as one batch. With `partition: "all"`, `split` later divides that batch
+ * Validates one append, and encodes its records as one batch. Without a partition, `split` later divides that batch
  * by partition.
  */
 function partOf(calls: Calls, append: TopicAppend): Part {
@@ -192,7 +188,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
     const builder = new BatchBuilder({ recordBytesMax: calls.recordBytesMax });
     const nowMs = new TestLink(calls.address).now();
     for (const record of records) add(builder, inBytes(record), nowMs);
-    return withFields(target, { batch: builder.finish(), expectedOffset });
+    return withFields(target, { isWholeTopic: isWhole, batch: builder.finish(), expectedOffset });
   } catch (error) {
     throw notSent(error);
   }
@@ -211,16 +207,14 @@ function checkAppendShape(append: unknown): void {
 }
 
 /** Adds the trace headers to all parts, or to none if they could make the append too large. */
-function tracedIfFits(
-  parts: Part[],
-  isWhole: readonly boolean[],
-  headers: readonly RecordHeader[],
-): Part[] {
+function tracedIfFits(calls: Calls, parts: Part[], headers: readonly RecordHeader[]): Part[] {
   const traced: Part[] = [];
   let bytes = 0;
-  for (const [at, part] of parts.entries()) {
+  for (const part of parts) {
     const records = Array.from(decodeBatch(part.batch), (record) => withTrace(record, headers));
-    const batchesMax = isWhole[at] ? Math.min(records.length, limits.topicPartitionsMax) : 1;
+    const count =
+      part.isWholeTopic === true ? limits.topicPartitionsMax : calls.counts.assumed(part.log);
+    const batchesMax = spansPartitions(part) ? Math.min(records.length, count) : 1;
     bytes += batchesMax * (PART_OVERHEAD_BYTES + part.log.length);
     for (const record of records) bytes += recordSize(record);
     if (bytes > limits.batchBytesMax) return parts;
@@ -232,6 +226,9 @@ function tracedIfFits(
 }
 
 function split(part: Part, count: number): Part[] {
+  if (count === 1) return [withFields(part, { partitionCount: 1 })];
+  if (part.expectedOffset !== undefined)
+    throw severalPartitions(part.log, count, 'add "partition" to the append');
   const keyless = Math.floor(Math.random() * count);
   const builders = new Map<number, BatchBuilder>();
   for (const record of decodeBatch(part.batch)) {

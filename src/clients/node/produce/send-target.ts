@@ -1,9 +1,14 @@
 import type { RequestedTarget } from "#api/codecs";
-import { type Priority, PRIORITY_PARTITIONS } from "#base";
+import { DEFAULT_TOPIC, type Priority, PRIORITY_PARTITIONS } from "#base";
 
-/** The partition to send to. With `isWholeTopic`, each record's key selects the partition instead. */
+/** Where records go. `isWholeTopic` stands for `partition: "all"`, whose results always name the partition. */
 export interface SendTarget extends RequestedTarget {
   readonly isWholeTopic?: boolean;
+}
+
+/** Whether the target is a whole topic, in which keys select the partitions. `default` never has more than one. */
+export function spansPartitions({ log, partition, isWholeTopic }: SendTarget): boolean {
+  return isWholeTopic === true || (partition === undefined && log !== "" && log !== DEFAULT_TOPIC);
 }
 
 /** What is needed to place a record with a priority, and to place it again if its topic is recreated. */

@@ -17,7 +17,14 @@ import {
   reading,
   type TopicInfo,
 } from "#base";
-import { type AdminPorts, JobCalls, type JobPorts, type ReadJob } from "#clients/core";
+import {
+  type AdminPorts,
+  type ConsistencyOptions,
+  isLinearizable,
+  JobCalls,
+  type JobPorts,
+  type ReadJob,
+} from "#clients/core";
 import {
   type ControlMethodName,
   type ControlRequest,
@@ -112,7 +119,6 @@ async function call<Name extends ControlMethodName>(
   const { name: topic, partitions, settings } = request as ControlRequest<"SetTopic">;
   const response = await calls.attempts(options, attempt).finally(() => {
     calls.counts.forget(topic);
-    calls.unnamed.forget(topic);
     calls.priorities.forget(topic);
   });
   const count = partitions ?? (name === "CreateTopic" ? DEFAULT_PARTITIONS : undefined);
@@ -137,7 +143,7 @@ export function topicPage(
 export async function describeTopic(
   calls: Calls,
   name: string,
-  { signal }: CallOptions,
+  options: CallOptions & ConsistencyOptions,
 ): Promise<TopicInfo> {
   checkTarget({ log: name });
   if (name === DEFAULT_TOPIC) {
@@ -145,13 +151,19 @@ export async function describeTopic(
       `the topic "${DEFAULT_TOPIC}" cannot be described, because it has a single partition and no topic settings: use offsets() instead`,
     );
   }
-  const count = await calls.counts.forRead(name, { signal });
+  const { signal } = options;
+  const count = await calls.counts.forRead(name, options);
   return calls.reading(signal, async (timeoutMs) => {
-    const topic = await listTopic(calls.connection, name, { signal, timeoutMs });
+    const topic = await listTopic(
+      calls.connection,
+      name,
+      { signal, timeoutMs },
+      isLinearizable(options),
+    );
     if (topic?.partitions.length === count) return topic;
     // The listing does not match `count`: either the server is lagging, or the topic has just changed. Fetch the count
     // again to find out which. This throws if the topic has been deleted.
-    const now = await calls.counts.forRead(name, { signal });
+    const now = await calls.counts.forRead(name, options);
     if (topic?.partitions.length === now) return topic;
     throw new ProglogError(
       "UNAVAILABLE",

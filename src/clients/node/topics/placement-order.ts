@@ -16,7 +16,7 @@ interface TopicCalls {
 }
 
 /**
- * Keeps concurrent appends with `partition: "all"` in call order when the topic's partition count changes. In-flight
+ * Keeps concurrent appends without a partition in call order when the topic's partition count changes. In-flight
  * appends that use the old count are rejected and resent, so a later append that uses the new count could overtake
  * them. Such an append therefore waits until all in-flight appends have returned or timed out.
  */

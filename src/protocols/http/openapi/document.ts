@@ -2,7 +2,6 @@
  * The HTTP API as an OpenAPI 3.1 document. Tests compare its routes and statuses with the gateway.
  */
 import { ERROR_CODES } from "#base";
-import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { responseSchemaOf } from "./messages.ts";
@@ -22,7 +21,6 @@ import { SCHEDULE_PATHS, SCHEDULE_SCHEMAS } from "./schedule.ts";
 import { SEARCH_SCHEMAS, searchOperation } from "./search.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./topics.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./work.ts";
-import { PARTITIONS_HEADER } from "../origin.ts";
 
 /** JSON Schemas (2020-12) of the requests and responses. */
 
@@ -156,7 +154,7 @@ const produceResponse = {
       type: "array",
       items: WHOLE,
       description:
-        "With `partition=all` or `priority`: each record's partition, in the same order.",
+        "With several partitions, `partition=all` or `priority`: each record's partition, in the same order.",
     },
     duplicate: {
       type: "boolean",
@@ -182,10 +180,11 @@ const record = {
     timestamp_ms: { type: "integer", description: "Milliseconds since 1970." },
     topic: {
       type: "string",
-      description: "The record's topic. Reads include it only with `partition=all`.",
+      description:
+        "The record's topic. Reads include it only with several partitions or `partition=all`.",
     },
     partition: described(
-      "The record's partition. Reads include it only with `partition=all`.",
+      "The record's partition. Reads include it only with several partitions or `partition=all`.",
       WHOLE,
     ),
     ...keyFields,
@@ -378,20 +377,16 @@ const APPEND_ERRORS = {
 
 const TOPIC = [
   inQuery("topic", "The topic. Default: `default`.", { type: "string" }),
-  inQuery("partition", "The partition of `topic`, or `all`. Default: 0.", {
-    oneOf: [WHOLE, { const: "all" }],
-  }),
+  inQuery(
+    "partition",
+    "The partition of `topic`. Default: the whole topic, and a request with a single offset fails if that has several partitions. With `all`, offsets are lists even for one partition.",
+    {
+      oneOf: [WHOLE, { const: "all" }],
+    },
+  ),
 ];
 
-const OTHER_PARTITIONS: Json = {
-  [PARTITIONS_HEADER]: {
-    description:
-      "The number of partitions, if the topic has several and the request specifies none.",
-    schema: WHOLE,
-  },
-};
-
-/** The schema of a single offset or, with `partition=all`, a dot-separated list with one offset per partition. */
+/** The schema of a single offset or, for several partitions, a dot-separated list with one offset per partition. */
 const OFFSET_LIST = { type: "string", pattern: "^-?[0-9]+(\\.-?[0-9]+)*$" };
 
 /** The topic parameters of read requests. */
@@ -407,9 +402,13 @@ const TOPIC_TO_READ = [
     "Require this topic epoch or a later one. `min_offset` is ignored if the epoch is later.",
     ref("Offset"),
   ),
-  inQuery("linearizable", "Include all writes that were acknowledged before the request.", {
-    type: "boolean",
-  }),
+  inQuery(
+    "linearizable",
+    "By default, a read without `follow` includes all writes that were acknowledged before the request. If false, the server reads its own copy and needs no majority. If true, the read also waits for every open transaction.",
+    {
+      type: "boolean",
+    },
+  ),
 ];
 
 const DECODE = inQuery("decode", "Decode keys and values that use a registered schema to JSON.", {
@@ -442,7 +441,7 @@ const produceRecords = operation("produceRecords", {
   description: [
     "The records of one request are one batch: they get consecutive offsets in their order, and",
     "either all of them are appended or none. In NDJSON each line is a record, and the conditions",
-    "are query parameters. With `partition=all`, the key of each record chooses its partition as in",
+    "are query parameters. Without a partition number, the key of each record chooses its partition as in",
     "Kafka's Java client; the append is still all or nothing, and can have no conditions.",
   ].join(" "),
   parameters: [
@@ -485,7 +484,6 @@ const produceRecords = operation("produceRecords", {
     },
   },
   content: json("ProduceResponse"),
-  headers: OTHER_PARTITIONS,
   errors: APPEND_ERRORS,
   errorHeaders: NOT_APPENDED,
 });
@@ -500,7 +498,7 @@ const consumeRecords = operation("consumeRecords", {
     "`failure` if a retry cannot succeed. With `from=end`, events begin with an id without data, so that",
     "an `EventSource` that reconnects before its first record continues at the same offset. By default",
     "NDJSON ends at the last committed record, and events continue with new records; see `follow`.",
-    "With `partition=all`, `offset`, `min_offset` and ids have one offset for each partition, joined by",
+    "With several partitions, `offset`, `min_offset` and ids have one offset for each partition, joined by",
     "dots, and an id has the next offsets to read.",
   ].join(" "),
   parameters: [
@@ -519,7 +517,7 @@ const consumeRecords = operation("consumeRecords", {
     ),
     inQuery(
       "event_ids",
-      `With \`partition=all\`. If false, events have no ids, which is required above ${limits.eventIdPartitionsMax} partitions.`,
+      `For several partitions. If false, events have no ids, which is required above ${limits.eventIdPartitionsMax} partitions.`,
       { type: "boolean" },
     ),
     {
@@ -535,7 +533,6 @@ const consumeRecords = operation("consumeRecords", {
     "application/x-ndjson": { schema: ref("Record") },
     "text/event-stream": { schema: { type: "string" } },
   },
-  headers: OTHER_PARTITIONS,
   noContent: "Events only. The client has received all records up to `limit`.",
   errors: { ...READ_ERRORS, 429: "Too many streams follow the log." },
 });
@@ -554,7 +551,6 @@ const getOffsets = operation("getOffsets", {
     inQuery("timestamp_ms", "Milliseconds since 1970.", ref("Offset")),
   ],
   content: { "application/json": { schema: { oneOf: [ref("Offsets"), ref("TopicOffsets")] } } },
-  headers: OTHER_PARTITIONS,
   errors: { 404: "There is no such topic." },
 });
 

@@ -119,6 +119,8 @@ export interface TailOptions {
    * server must split the first batch (see `cutRun`). Defaults to true.
    */
   readonly mayRepeat?: boolean;
+  /** Called whenever the stream runs, which it also does after a change to its topic. It throws to fail the stream. */
+  readonly check?: (() => void) | undefined;
 }
 
 /**
@@ -138,6 +140,7 @@ export class TailStream extends TailEntry implements TailReader {
   #endOffset: number;
   readonly #isOneRead: boolean;
   readonly #mayRepeat: boolean;
+  readonly #check: (() => void) | undefined;
   #recordsLeft: number;
   #bytesLeft: number;
   /** The records sent in the current call of `serve`. */
@@ -165,6 +168,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#endOffset = options.endOffset ?? Infinity;
     this.#isOneRead = options.isOneRead ?? false;
     this.#mayRepeat = options.mayRepeat ?? true;
+    this.#check = options.check;
     this.#recordsLeft = options.maxRecords || Infinity;
     this.#bytesLeft = options.maxBytes || Infinity;
   }
@@ -205,6 +209,7 @@ export class TailStream extends TailEntry implements TailReader {
 
   override serve(): void {
     try {
+      this.#check?.();
       this.#serve();
     } catch (caught) {
       if (needsFetch(caught, this.#fetches++)) detach(this.#fetch(caught));

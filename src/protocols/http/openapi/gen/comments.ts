@@ -706,6 +706,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "ConsumeTopicRequest.offsets": "The first offset of each partition.",
   "ConsumeTopicRequest.end_offsets": "The exclusive end offset for each partition in `offsets`. The last batch may extend beyond it. If the list is empty, the stream continues with new records, and reads all further partitions from their start.",
   "ConsumeTopicRequest.resumed": "Partitions that the client has read before. When such a partition has new records, the server first resends the batch with the preceding offset, if it still exists. The client can compare that batch with the one it read, to detect a restored log.",
+  "ConsumeTopicRequest.consistency": "Servers up to version 0.9.0 ignore it.",
   "ConsumeTopicRequest.topic_epoch": "`topic_epoch` and `decode` have the same meaning as in ConsumeRequest.",
   "BackupRange": "A range of committed entries. The pack stops early at the end of a segment, and can extend past `last_index` in a sparse segment.",
   "BackupRequest": "A request has one of the three fields.",
