@@ -94,7 +94,7 @@ async function followerBehind(cluster: AgentCluster, load: Load): Promise<Round>
 async function untilReached(client: Client, goal: number): Promise<number> {
   await using asked = client;
   for (;;) {
-    if ((await asked.offsets()).next >= goal) return performance.now();
+    if ((await asked.offsets({ consistency: "stale" })).next >= goal) return performance.now();
     await sleep(LOOK_MS);
   }
 }

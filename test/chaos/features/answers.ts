@@ -58,11 +58,12 @@ export class Floor {
 
 /** What the clients for gRPC and HTTP have in common. */
 export interface Readable {
-  offsets(options: { signal: AbortSignal }): Promise<{ readonly next: number }>;
+  offsets(options: { consistency: "stale"; signal: AbortSignal }): Promise<{ readonly next: number }>;
   records(options: {
     from: number | "start" | "end";
     limit: number;
     follow?: boolean;
+    consistency?: "stale";
     signal: AbortSignal;
     closeSignal?: AbortSignal;
   }): AsyncIterable<{ readonly offset: number }>;
@@ -73,7 +74,7 @@ type Probe = (log: Readable, floor: Floor, reader: string, signal: AbortSignal) 
 async function askEnd(
   ...[log, { offset, history }, reader, signal]: Parameters<Probe>
 ): Promise<number> {
-  const { next } = await log.offsets({ signal });
+  const { next } = await log.offsets({ consistency: "stale", signal });
   if (next < offset) {
     history.violate("stale-end", `${reader} got the end ${next}; all servers had ${offset}`);
   }
@@ -84,7 +85,7 @@ function readFrom(start: "start" | "floor"): Probe {
   return async (log, { offset, history }, reader, signal) => {
     const from = start === "start" ? start : Math.max(0, offset - RECORDS);
     const offsets: number[] = [];
-    for await (const record of log.records({ from, limit: RECORDS, signal })) {
+    for await (const record of log.records({ from, limit: RECORDS, consistency: "stale", signal })) {
       offsets.push(record.offset);
     }
     const end = offsets.length === 0 ? history.deletedTo : (offsets.at(-1) ?? 0) + 1;

@@ -64,7 +64,7 @@ export async function consumer(load: Load, name: string, lags: boolean): Promise
   let from = 0;
   while (!signal.aborted) {
     try {
-      for await (const record of log.records({ from, follow: !lags, signal })) {
+      for await (const record of log.records({ from, follow: !lags, consistency: "stale", signal })) {
         if (record.offset !== from) {
           history.violate("S1", `${name} received offset ${record.offset} instead of ${from}`);
         }
@@ -73,7 +73,7 @@ export async function consumer(load: Load, name: string, lags: boolean): Promise
         if (lags && from % 64 === 0) await sleep(below(random, 20));
       }
       if (lags) {
-        from = (await log.offsets({ signal })).lowest;
+        from = (await log.offsets({ consistency: "stale", signal })).lowest;
         await load.rest(LAP_PAUSE_MS);
       }
     } catch (caught) {
