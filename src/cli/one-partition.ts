@@ -51,8 +51,9 @@ async function lowestOffsets(
   signal: AbortSignal,
 ): Promise<number[] | undefined> {
   try {
-    if (topic === DEFAULT_TOPIC)
+    if (topic === DEFAULT_TOPIC) {
       return [(await client.offsets({ consistency: "stale", signal })).lowest];
+    }
     return (await findTopic(client, topic, signal))?.partitions.map(({ lowest }) => lowest);
   } catch (error) {
     // Ignore a failed lookup. The command's main request may still succeed, because it may need a different permission.

@@ -232,8 +232,9 @@ test("a read that follows a topic notices new partitions", async (t) => {
   const whole = topics.map((topic) => topic.records({ follow: true }));
   const single = topics.map((topic) => topic.records({ follow: true, from: 0 }));
   t.after(() => Promise.all([...whole, ...single].map((stream) => stream.close())));
-  for (const stream of [...whole, ...single])
+  for (const stream of [...whole, ...single]) {
     assert.equal((await stream.next()).value?.text(), "first");
+  }
   const path = `${url}/v1/records?topic=orders&follow=true`;
   const lines = await fetch(path);
   const accept = "text/event-stream";

@@ -214,7 +214,7 @@ test("a worker's outputs follow a recreated topic, and fail only their record if
       await Promise.all([other.createTopic(name), other.createTopic(source)]);
       let runs = 0;
       const errors: string[] = [];
-      const onError = (error: Error) => void errors.push(error.message);
+      const onError = (error: unknown) => void errors.push((error as Error).message);
       const forward = async (): Promise<void> => {
         await other.topic(source).produce(JOB);
         await client

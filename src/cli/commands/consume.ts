@@ -255,8 +255,9 @@ async function consume(
         clearTimeout(timer);
       }
     } catch (error) {
-      if (isSeveralPartitions(error))
+      if (isSeveralPartitions(error)) {
         throw partitionMissing(topic, Number(error.details["partitions"]));
+      }
       throw consistency === "stale" ? error : await explained(client, error, signal);
     }
   } catch (error) {

@@ -1,5 +1,5 @@
 /** Serializes an application's values. `JSON.stringify` alone would silently turn a `Map` into `{}`, and NaN into null. */
-import { describeType, invalid, printable } from "#base";
+import { describeType, invalid, isError, printable } from "#base";
 
 /** At this depth, the search checks once that it is not following a cycle. */
 const CYCLE_CHECK_DEPTH = 64;
@@ -66,7 +66,9 @@ function lossIn(given: unknown, key: string | number, depth: number): Loss | und
     case "function":
     case "symbol":
       return lossOf(describeType(value), "leave it out");
-    default:
+    case "boolean":
+    case "string":
+    case "undefined":
       return undefined;
   }
 }
@@ -103,16 +105,18 @@ function lossOfInstance(value: object): Loss | undefined {
   if (typeof (value as Partial<PromiseLike<unknown>>).then === "function") {
     return lossOf("a promise", "await it");
   }
-  if (tag === "Error" || value instanceof Error)
+  if (isError(value)) {
     return lossOf("an Error", "pass its message, or the fields that you need");
+  }
   const isBuiltIn = tag !== "Object";
   const isLost =
     Object.keys(value).length === 0
       ? isBuiltIn || Symbol.iterator in value || inheritsData(value)
       : isBuiltIn && Symbol.iterator in value;
   if (!isLost) return undefined;
-  if (isBuiltIn)
+  if (isBuiltIn) {
     return lossOf(describeType(value), Object.hasOwn(FIXES, tag) ? FIXES[tag] : undefined);
+  }
   return lossOf(
     "an object without fields of its own",
     "give it a toJSON method, or copy its data to a plain object",

@@ -226,27 +226,21 @@ export class Client extends Topic implements AsyncDisposable {
    */
   async close(): Promise<void> {
     const { consumers, buffered } = this.#calls;
-    if (!consumers.areRunning) return this.#storeAndDisconnect();
-    await consumers.close(() => this.#storeAndDisconnect());
+    const isDisconnected = await consumers.close(() => this.#storeAndDisconnect());
     // The caller is a handler, so the client stays connected until that has returned.
-    if (consumers.areRunning) await buffered.flush();
+    if (!isDisconnected) await buffered.flush();
   }
 
   async #storeAndDisconnect(): Promise<void> {
-    const { buffered } = this.#calls;
+    const { buffered, connection, counts, plain } = this.#calls;
     try {
       if (!buffered.isEmpty) await buffered.store();
     } finally {
       buffered.seal();
-      await this.#disconnect();
+      connection.close();
+      plain.close();
+      counts.close();
     }
-  }
-
-  async #disconnect(): Promise<void> {
-    const { connection, counts, plain } = this.#calls;
-    connection.close();
-    plain.close();
-    counts.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -448,8 +448,9 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     closed.abort(new ProglogError("CLOSED", "the test server is closed"));
     await last;
     const losses: unknown[] = [];
-    for (const each of clients)
+    for (const each of clients) {
       await closeClient(each, link).catch((error: unknown) => losses.push(error));
+    }
     await reader?.close();
     await replicas.close().finally(unlink);
     if (losses.length > 0) throw losses[0];

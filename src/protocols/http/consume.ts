@@ -77,8 +77,9 @@ export async function consumeRecords(
   const checkNotGrown = (): void => {
     if (!hasSeveral()) return;
     // An `EventSource` reconnects after a retryable error, and then gets all partitions.
-    if (kind === "sse" && !hasOffset)
+    if (kind === "sse" && !hasOffset) {
       throw new ProglogError("UNAVAILABLE", "the topic has new partitions");
+    }
     const fix = `${SELECT_PARTITION}, or continue in all with partition=all and the next offset`;
     checkOnlyPartition(context.topics, log, fix);
   };

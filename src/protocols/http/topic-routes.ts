@@ -102,8 +102,9 @@ async function differenceOf(
   const isAllowed = access?.withPermission(OPERATIONS.describeTopic).allows(request.name) ?? true;
   if (topic instanceof ProglogError || !isAllowed) return undefined;
   const text = topicDifference(request, topic);
-  if (text !== undefined && deletesMore(request, topic))
+  if (text !== undefined && deletesMore(request, topic)) {
     throw new ProglogError("TOPIC_EXISTS", text);
+  }
   return text;
 }
 

@@ -58,7 +58,10 @@ export class Floor {
 
 /** What the clients for gRPC and HTTP have in common. */
 export interface Readable {
-  offsets(options: { consistency: "stale"; signal: AbortSignal }): Promise<{ readonly next: number }>;
+  offsets(options: {
+    consistency: "stale";
+    signal: AbortSignal;
+  }): Promise<{ readonly next: number }>;
   records(options: {
     from: number | "start" | "end";
     limit: number;
@@ -85,7 +88,12 @@ function readFrom(start: "start" | "floor"): Probe {
   return async (log, { offset, history }, reader, signal) => {
     const from = start === "start" ? start : Math.max(0, offset - RECORDS);
     const offsets: number[] = [];
-    for await (const record of log.records({ from, limit: RECORDS, consistency: "stale", signal })) {
+    for await (const record of log.records({
+      from,
+      limit: RECORDS,
+      consistency: "stale",
+      signal,
+    })) {
       offsets.push(record.offset);
     }
     const end = offsets.length === 0 ? history.deletedTo : (offsets.at(-1) ?? 0) + 1;

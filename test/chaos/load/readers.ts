@@ -64,7 +64,12 @@ export async function consumer(load: Load, name: string, lags: boolean): Promise
   let from = 0;
   while (!signal.aborted) {
     try {
-      for await (const record of log.records({ from, follow: !lags, consistency: "stale", signal })) {
+      for await (const record of log.records({
+        from,
+        follow: !lags,
+        consistency: "stale",
+        signal,
+      })) {
         if (record.offset !== from) {
           history.violate("S1", `${name} received offset ${record.offset} instead of ${from}`);
         }

@@ -427,8 +427,9 @@ export class Worker {
         );
         for (const each of call) each.overrun = overrun;
         this.#abort(call[0], thrown);
-        if (call.length === 1 && !isInterrupted)
+        if (call.length === 1 && !isInterrupted) {
           this.#reportFailure(record, thrown, thrown.message);
+        }
       });
     }
     void this.#handleBatch(batch, call);
@@ -827,8 +828,9 @@ export class Worker {
       const delayMs = handling.overrun?.remainingMs ?? this.#options.settings.leaseMs;
       this.#leave(held, handling, reason);
       this.#giveUp(held, "extend", delayMs);
-      if (!held.isLost)
+      if (!held.isLost) {
         handling.overrun = new Overrun(clock, delayMs, () => releases.release(held));
+      }
     }
     this.#advance();
   }

@@ -139,8 +139,9 @@ async function placeAndAppend(
   };
   const whole = given.filter((_, at) => isByKey(at));
   // Only the leader may decide that an expected offset is ambiguous, because the topic may have been recreated.
-  for (const { log, expectedOffset } of whole)
+  for (const { log, expectedOffset } of whole) {
     if (expectedOffset !== undefined) calls.counts.forget(log);
+  }
   return calls.counts.appendWith(whole, signal, (counts) => {
     let next = 0;
     return append(
@@ -227,8 +228,9 @@ function tracedIfFits(calls: Calls, parts: Part[], headers: readonly RecordHeade
 
 function split(part: Part, count: number): Part[] {
   if (count === 1) return [withFields(part, { partitionCount: 1 })];
-  if (part.expectedOffset !== undefined)
+  if (part.expectedOffset !== undefined) {
     throw severalPartitions(part.log, count, 'add "partition" to the append');
+  }
   const keyless = Math.floor(Math.random() * count);
   const builders = new Map<number, BatchBuilder>();
   for (const record of decodeBatch(part.batch)) {

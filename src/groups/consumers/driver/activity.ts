@@ -82,8 +82,9 @@ export function activityOf(
  * worker list alone is not enough, because a worker stays on it long after it has exited.
  */
 function hasWorkers(groups: ActiveGroups, group: Group): boolean {
-  if (groups.pollCountOf(group) > 0 || (group.leaseCount > 0 && hasRunningLease(group)))
+  if (groups.pollCountOf(group) > 0 || (group.leaseCount > 0 && hasRunningLease(group))) {
     return true;
+  }
   const sinceMs = groups.deps.clock.monotonic() - limits.heldPollKnownMs;
   return [...(groups.peek(group)?.workers.values() ?? [])].some((atMs) => atMs > sinceMs);
 }

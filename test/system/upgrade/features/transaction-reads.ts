@@ -72,7 +72,11 @@ async function assertIncompleteReads(cluster: ClusterProcesses): Promise<void> {
     const once = { follow: false, onIncomplete: (read: IncompleteRead) => all.push(read.heldBack) };
     const topic = reader.topic(name, { partition: "all" });
     const empty = reader.topic(name, { partition: 1 });
-    const reads = [topic.records({ ...once, consistency: "stale" }), topic.search(once), topic.consumer(name, once)];
+    const reads = [
+      topic.records({ ...once, consistency: "stale" }),
+      topic.search(once),
+      topic.consumer(name, once),
+    ];
     for (const read of [...reads, empty.search(once)]) {
       for await (const each of read) assert.ok(each);
     }
