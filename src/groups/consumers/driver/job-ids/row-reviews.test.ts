@@ -205,6 +205,8 @@ test("a commit or a manual clock's step reviews no rows of a topic that was dele
     const { this: room, arguments: entered } = mock.calls[0] ?? assert.fail();
     (room as JobRoom).committed([{ topicId: entered[1].source.id }]);
     assert.equal(overtaken.mock.callCount(), 0);
+    const reviews = t.mock.method(rows.endings, "of");
     read.resolve();
     await step;
+    assert.equal(reviews.mock.callCount(), 0);
   }));
