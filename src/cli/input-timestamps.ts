@@ -1,18 +1,21 @@
-import { type RecordInput, timestampUnitProblem } from "#base";
-import { noticeOnce } from "./output/notice.ts";
-import type { Context } from "./run.ts";
+import { invalid, type RecordInput, timestampUnitProblem } from "#base";
 
-/** Takes the record of an input line, and returns the record to send. `where` names the line. */
-type TimestampWatch = <R extends RecordInput>(record: R, where: string) => R;
+/** Matches a JSON line that `consume` or `log export` has written. Quotes inside strings are escaped. */
+const OFFSET_FIELD = /"offset"\s*:\s*\d/;
 
-/** Warns of the first input line whose `timestamp_ms` seems to have another unit. */
-export function watchTimestamps(context: Context): TimestampWatch {
-  const warn = noticeOnce(context);
-  return (record, where) => {
-    const warning = timestampUnitProblem('"timestamp_ms"', record.timestampMs);
-    if (warning === undefined) return record;
-    warn(`${where}: ${warning}. This warning will not be repeated`);
-    // The input may be an export. The client accepts any timestamp in a record that has an `offset`.
-    return Object.assign(record, { offset: 0 });
-  };
+/**
+ * Returns the record to send for an input line. Throws if its `timestamp_ms` seems to have another unit, unless the
+ * line is a copy of a stored record. `where` names the line.
+ */
+export function checkTimestamp<R extends RecordInput>(
+  record: R,
+  line: Uint8Array,
+  where: string,
+): R {
+  const problem = timestampUnitProblem('"timestamp_ms"', record.timestampMs);
+  if (problem === undefined) return record;
+  if (!OFFSET_FIELD.test(Buffer.from(line).toString("latin1")))
+    throw invalid(`${where}: ${problem}`);
+  // The client accepts any timestamp in a record that has an `offset`.
+  return Object.assign(record, { offset: 0 });
 }

@@ -3,11 +3,16 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import {
   ALL_PARTITIONS,
   hasCode,
+  hasCompactPolicy,
+  invalid,
   printable,
   PRIORITIES,
   type Priority,
   ProglogError,
+  retentionOf,
+  storedSettings,
   type TopicInfo,
+  unfinishedPolicyOf,
 } from "#base";
 import { newId } from "#clients/core";
 import type { Client } from "#clients/node";
@@ -18,6 +23,7 @@ import {
   moment,
   topicOption,
 } from "./client-options.ts";
+import { groupsOf } from "./job-group.ts";
 import { delay, type OperatorContext, subcommandsOf } from "./operator.ts";
 import { notice } from "./output/notice.ts";
 import type { Run } from "./run.ts";
@@ -68,12 +74,12 @@ function checkedJson(text: string): string {
   }
 }
 
-/** It does not use `queue.add()`, because opening an existing queue warns unless all of its settings are repeated. */
+/** It does not use `queue.add()`, because the data is already JSON, and the queue may delete unfinished jobs by choice. */
 async function add(context: OperatorContext, options: AddOptions): Promise<void> {
   const { topic, data, jobId: id = newId(undefined), key, priority, delay: delayMs, at } = options;
   const { signal } = context;
   await using client = connectTo(context, options);
-  await findQueue(context, client, options);
+  await checkKeepsJob(context, client, await findQueue(context, client, options));
   const { duplicate, heldBy } = await client
     .topic(topic, { partition: ALL_PARTITIONS })
     .produce({ key, value: data }, { jobId: id, priority, delayMs, at, signal });
@@ -82,6 +88,25 @@ async function add(context: OperatorContext, options: AddOptions): Promise<void>
     const holder = heldBy ? ` in the group ${heldBy}` : "";
     notice(context, `nothing was added, because a job with this id is unfinished${holder}`);
   }
+}
+
+/** Throws if the topic could delete the job before it runs. `retention.unfinished=delete` accepts that risk. */
+async function checkKeepsJob(
+  context: OperatorContext,
+  client: Client,
+  topic: TopicInfo,
+): Promise<void> {
+  const { name } = topic;
+  const settings = storedSettings(topic);
+  const problem = `the topic "${name}" could delete the job before it runs`;
+  if (hasCompactPolicy(settings)) throw invalid(`${problem}, because it is compacted`);
+  const { retentionMs, retentionBytes } = retentionOf(settings);
+  if (unfinishedPolicyOf(settings) !== "workers" || (retentionMs < 0 && retentionBytes < 0)) return;
+  const { workers = [] } = (await groupsOf(context, client, name)) ?? {};
+  if (workers.length > 0) return;
+  throw invalid(
+    `${problem}, because it has a retention limit and no worker group that this client can see: start a worker, or run proglog topic set ${name} --keep-unfinished`,
+  );
 }
 
 async function findQueue(

@@ -17,7 +17,7 @@ interface TopicGroups {
 }
 
 /** Undefined unless the client may consume the topic. It could then miss a group that exists. */
-async function groupsOf(
+export async function groupsOf(
   { signal }: Context,
   client: Client,
   topic: string,

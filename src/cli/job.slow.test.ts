@@ -44,6 +44,18 @@ async function fill(server: TestServer) {
   return mail;
 }
 
+test("job add rejects a topic that could delete the job before it runs", async () => {
+  await using server = await startTestServer();
+  const { out, fails } = cliOf(server);
+  const client = server.client();
+  await client.createTopic("mail", { retention: { ms: HOUR_MS } });
+  await fails("job add --data 1", 1, /has a retention limit and no worker group/);
+  await client.createGroup("senders", { topic: "mail" });
+  await out("job add --data 1");
+  await client.changeTopic("mail", { settings: { "cleanup.policy": "compact" } });
+  await fails("job add --data 1", 1, /because it is compacted/);
+});
+
 test("job add creates a queue on request, whose worker gets the data, id, priority and key", async () => {
   await using server = await startTestServer();
   const { run, out, fails } = cliOf(server);

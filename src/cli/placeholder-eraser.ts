@@ -13,8 +13,8 @@ import type { Context } from "./run.ts";
 export type PlaceholderEraser = (range: OffsetRange) => Promise<void>;
 
 /**
- * Creates a `PlaceholderEraser` for `target`. If the client lacks the permission to erase, or the server does not
- * support erasure, the eraser warns once and leaves the placeholders as blank records.
+ * Creates a `PlaceholderEraser` for `target`. It throws if the client lacks the permission to erase. If the server
+ * does not support erasure, the eraser warns once and leaves the placeholders as blank records.
  */
 export function placeholderEraser(context: Context, target: ClusterClient): PlaceholderEraser {
   const { signal } = context;
@@ -26,7 +26,11 @@ export function placeholderEraser(context: Context, target: ClusterClient): Plac
         return;
       } catch (caught) {
         const { code, message, retryable } = ProglogError.from(caught);
-        if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") {
+        if (code === "PERMISSION_DENIED") {
+          const text = `erased records from offset ${from} on were copied as empty records, and erasing them requires the administer permission on the target: ${message}`;
+          throw new ProglogError(code, text, { cause: caught });
+        }
+        if (code === "UNKNOWN_METHOD") {
           canErase = false;
           notice(
             context,

@@ -45,7 +45,7 @@ test("without a partition, commands use the whole topic", async (t) => {
   assert.doesNotMatch((await cli("produce --value c --json")).stdout, /partition/);
 });
 
-test("produce warns of CR as the only line end, and of an empty last line with -K", async (t) => {
+test("produce warns of CR as the only line end, and skips empty lines with -K", async (t) => {
   const cli = await withOrders(t);
   assert.match(
     (await cli("produce", "a\rb\r")).stderr,
@@ -54,14 +54,7 @@ test("produce warns of CR as the only line end, and of an empty last line with -
   assert.equal((await cli("consume")).stdout, "a\rb\n");
   assert.match((await cli("produce", "a\r".repeat(600_000))).stderr, /CR-only[^]*is longer than/);
   const { stderr } = await cli("produce -K :", "a:1\n\n");
-  assert.match(
-    stderr,
-    /the last line \(line 2\) is empty.*\n(proglog: no response from .*\n)?proglog: 2 records appended/,
-  );
-  for (const input of ["a:1\r\nb:2\r\n", "a:1\rb\n", "a:1", "a:1\n\nb:2\n"]) {
-    assert.doesNotMatch((await cli("produce -K :", input)).stderr, /CR-only|the last line/);
-  }
-  assert.match((await cli("produce", "a\n\n")).stderr, /^proglog: 2 records appended/);
+  assert.match(stderr, /proglog: 1 record appended[^\n]*\n$/);
 });
 
 test("--last and --from apply to each partition", async (t) => {
@@ -82,10 +75,14 @@ test("--last and --from apply to each partition", async (t) => {
   }
 });
 
-test("a key separator can be a tab, and a line without one is named", async (t) => {
+test("a key separator can be a tab, and a line without one needs --key", async (t) => {
   const cli = await withOrders(t);
   const { stderr } = await cli("produce -K \\t -k other", "k\ta\tb\nplain\nagain\n");
-  assert.match(stderr, /^proglog: line 2 has no key separator.*\nproglog: 3 records/);
+  assert.match(stderr, /^proglog: 3 records/);
+  const keyless = await cli("produce orders -K =", "plain\n");
+  assert.notEqual(keyless.code, 0);
+  assert.match(keyless.stderr, /line 1 has no key separator/);
+  assert.equal((await cli("consume orders")).stdout, "");
   await cli("produce -K , --format base64", "AA==,/w==\n");
   assert.equal((await cli("consume -K = -n 2")).stdout, "k=a\tb\nother=plain\n");
   assert.equal((await cli("consume --format columns -n 1")).stdout, "0\t0\tk\ta\\u0009b\n");
@@ -132,30 +129,29 @@ test("the help has a command's own options first, and no former spellings", asyn
   }
 });
 
-test("produce warns that --format does not apply to --value", async (t) => {
+test("produce rejects --format together with --value", async (t) => {
   const cli = await withOrders(t);
   const { stderr } = await cli("produce --format base64 --value aGk=");
   assert.match(stderr, /--format base64 applies only to standard input/);
-  assert.equal((await cli("consume --last 1")).stdout, "aGk=\n");
+  assert.equal((await cli("consume")).stdout, "");
 });
 
-test("a timestamp in another unit is stored as it is, with one warning", async (t) => {
+test("a timestamp in another unit is rejected, unless its line is the copy of a record", async (t) => {
   const cli = await withOrders(t);
-  const emitted = t.mock.method(process, "emitWarning", () => undefined);
   const lines = (...times: number[]): string =>
     times.map((time) => `{"value":"a","timestamp_ms":${time}}\n`).join("");
   const address = (await cli("servers")).stdout.match(/127\.0\.0\.1:\d+/)?.[0];
   for (const command of ["produce --format json", `log import -a ${address}`]) {
-    const seconds = await cli(command, lines(1_767_225_600_000, 1, 1_767_225_600, 1_767_225_601));
-    assert.equal(seconds.code, 0);
-    assert.deepEqual(seconds.stderr.match(/line \d: .* looks like \w+/g), [
-      'line 3: "timestamp_ms" is 1767225600, which looks like seconds',
-    ]);
+    const seconds = await cli(command, lines(1_767_225_600));
+    assert.notEqual(seconds.code, 0);
+    assert.match(seconds.stderr, /line 1: "timestamp_ms" is 1767225600, which looks like seconds/);
+    const copy = await cli(command, '{"offset":0,"value":"a","timestamp_ms":1767225601}\n');
+    assert.equal(copy.code, 0, copy.stderr);
     assert.match((await cli(command, lines(1_767_225_600_000_000))).stderr, /like microseconds/);
     const fraction = await cli(command, lines(1_712_345_678.25));
     assert.notEqual(fraction.code, 0);
     assert.match(fraction.stderr, /not 1712345678\.25, which looks like seconds: multiply/);
   }
-  assert.match((await cli("consume --json --from 2 -n 1")).stdout, /"timestamp_ms":1767225600,/);
-  assert.equal(emitted.mock.callCount(), 0);
+  const times = (await cli("consume --json")).stdout.match(/(?<="timestamp_ms":)\d+/g);
+  assert.deepEqual(times, ["1767225601", "1767225601"]);
 });

@@ -151,8 +151,9 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   );
   if (authenticatesClients(config)) return;
   const needed = hasTls ? "--server-tls-ca-file or --kafka-users-file" : "TLS";
+  const remedy = aclPolicyFile === "" ? "; to protect only the Kafka port, set --insecure" : "";
   terminal.warn(
-    `without ${needed}, gRPC and HTTP clients cannot log in, and their calls are denied`,
+    `without ${needed}, gRPC and HTTP clients cannot log in, and their calls are denied${remedy}`,
   );
 }
 

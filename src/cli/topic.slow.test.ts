@@ -16,12 +16,7 @@ test("the commands about topics, from the creation to the deletion", async () =>
   await run("topic create orders --partitions 2 --retention 7d");
   await run("produce --topic orders --partition 1", "a\nb\nc\n");
   assert.equal(await run("consume --topic orders --partition 1"), "a\nb\nc\n");
-  const partial = await runCli(["consume", "--topic", "orders", "--address", server.address]);
-  assert.equal(partial.stdout, "");
-  assert.match(
-    partial.stderr,
-    /partition 0 of orders, which has 2 partitions: use --partition all/,
-  );
+  assert.equal(await run("consume --topic orders"), "a\nb\nc\n");
   assert.equal(
     await run("cluster delete-before 2 --topic orders --partition 1 --json"),
     '{"topic":"orders","partition":1,"from":0,"to":2,"lowest":2}\n',
@@ -67,10 +62,9 @@ test("commands that destroy say where, and refuse an offset for several partitio
   assert.match(created.stderr, /did you mean segment\.ms\?\): it is stored but has no effect/);
   assert.match(created.stderr, /flush\.ms is stored but has no effect/);
   await run("produce --topic orders --partition 0");
-  const first = await run("cluster delete-before 1 -t orders");
+  const first = await run("cluster delete-before 1 -t orders -p 0");
   assert.equal(first.stdout, "records below 1 are deleted; the lowest offset is 1\n");
   assert.match(first.stderr, /orders, partition 0: deleted offset 0\n/);
-  assert.match(first.stderr, /orders has 2 partitions.* partition 0/);
   const named = await run("cluster delete-before 3 -t orders -p 0 --json");
   const deleted = { topic: "orders", partition: 0, from: 1, to: 3, lowest: 3 };
   assert.deepEqual([JSON.parse(named.stdout), named.stderr], [deleted, ""]);
@@ -79,9 +73,11 @@ test("commands that destroy say where, and refuse an offset for several partitio
     /were no records below 2/,
   );
   for (const command of ["delete-before 4", "erase 3"]) {
-    const all = await run(`cluster ${command} -t orders -p all`);
-    assert.deepEqual([all.code, all.stdout], [1, ""]);
-    assert.match(all.stderr, /each has its own offsets/);
+    for (const partition of ["", " -p all"]) {
+      const all = await run(`cluster ${command} -t orders${partition}`);
+      assert.deepEqual([all.code, all.stdout], [1, ""]);
+      assert.match(all.stderr, /each has its own offsets/);
+    }
   }
   await run("produce");
   assert.match((await run("cluster erase 1 -p all")).stdout, /^default, partition 0: .* offset 1 /);

@@ -6,6 +6,7 @@ import { decodeBase64, readRecordLine } from "#api/codecs";
 import {
   ALL_PARTITIONS,
   DEFAULT_TOPIC,
+  invalid,
   lacksPriorities,
   needsPriorities,
   PRIORITIES,
@@ -29,10 +30,10 @@ import {
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
 import { addDelayOptions, type DelayChoice, produceScheduled, scheduleOf } from "../delays.ts";
-import { watchTimestamps } from "../input-timestamps.ts";
+import { checkTimestamp } from "../input-timestamps.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
-import { notice, noticeOnce } from "../output/notice.ts";
+import { notice } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { currentTopicIfAny, isPrioritized, shapeOf } from "../topic-shape.ts";
@@ -113,6 +114,11 @@ export function define(command: Command, run: Run): void {
     .action(async (_topic: unknown, options: ProduceOptions) => {
       if (options.keySeparator !== undefined && options.format === "json") {
         command.error("error: --format json already includes the keys: remove --key-separator");
+      }
+      if (options.value !== undefined && options.format !== "value") {
+        command.error(
+          `error: --format ${options.format} applies only to standard input: remove it, or remove --value`,
+        );
       }
       await run(options, (context) => produce(context, options));
     });
@@ -207,23 +213,16 @@ async function* recordsOf(
     return;
   }
   if (options.value !== undefined) {
-    if (options.format !== "value") {
-      notice(
-        context,
-        `--format ${options.format} applies only to standard input, so each --value is appended as plain text`,
-      );
-    }
-    const readValue = readerOf(context, "value", options.keySeparator);
+    const readValue = readerOf(context, options);
     for (const [at, value] of options.value.entries()) {
       const record = readValue(Buffer.from(value), `--value number ${at + 1}`);
       if (record !== undefined) yield withCommon(record, common);
     }
     return;
   }
-  const read = readerOf(context, options.format, options.keySeparator);
+  const read = readerOf(context, options);
   let lineNumber = 0;
   let isText = true;
-  let isLastEmpty = false;
   const input = watchLineEnds(addAbortSignal(signal, context.stdin()), () =>
     notice(
       context,
@@ -237,19 +236,14 @@ async function* recordsOf(
   const advice = sizeAdvice(recordBytesMax + 1, "--record-bytes-max");
   for await (const line of readTextLines(input, "standard input", lineBytesMax, advice)) {
     lineNumber += 1;
-    isLastEmpty = line.length === 0;
+    // With a key separator, even an empty record has that separator.
+    if (line.length === 0 && options.keySeparator !== undefined) continue;
     if (isText && options.format === "value" && (!isUtf8(line) || line.includes(0))) {
       isText = false;
       warnOfEncoding(context, lineNumber);
     }
     const record = read(line, `line ${lineNumber}`);
     if (record !== undefined) yield withCommon(record, common);
-  }
-  if (isLastEmpty && options.keySeparator !== undefined) {
-    notice(
-      context,
-      `the last line (line ${lineNumber}) is empty, so it is appended as a record with an empty value and no key of its own`,
-    );
   }
 }
 
@@ -265,28 +259,28 @@ function warnOfEncoding({ terminal, json }: Context, lineNumber: number): void {
 /** Parses an input line, or returns undefined if it contains no record. `where` identifies the line in errors. */
 type LineReader = (line: Uint8Array, where: string) => RecordInput | undefined;
 
-function readerOf(context: Context, format: Format, keySeparator: string | undefined): LineReader {
+function readerOf(context: Context, { format, key, keySeparator }: ProduceOptions): LineReader {
   if (format === "json") {
     const watch = watchOrigins(context);
-    const timed = watchTimestamps(context);
     return (line, where) => {
       watch(line, where);
       const record = readRecordLine(line, where);
-      return record === undefined || record.isErased === true ? undefined : timed(record, where);
+      return record === undefined || record.isErased === true
+        ? undefined
+        : checkTimestamp(record, line, where);
     };
   }
   const decode = (bytes: Uint8Array, where: string): Uint8Array =>
     format === "value" ? bytes : decodeBase64(Buffer.from(bytes).toString("latin1").trim(), where);
   if (keySeparator === undefined) return (line, where) => ({ value: decode(line, where) });
   const separator = Buffer.from(keySeparator);
-  const warn = noticeOnce(context);
   return (line, where) => {
     const at = Buffer.from(line.buffer, line.byteOffset, line.length).indexOf(separator);
     if (at < 0) {
-      warn(
-        `${where} has no key separator, so the entire text will be used as the value. This warning will not be repeated`,
+      if (key !== undefined) return { value: decode(line, where) };
+      throw invalid(
+        `${where} has no key separator: add one, or set a key for such lines with --key`,
       );
-      return { value: decode(line, where) };
     }
     const value = decode(line.subarray(at + separator.length), where);
     return { key: decode(line.subarray(0, at), where), value };

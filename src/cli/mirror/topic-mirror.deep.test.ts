@@ -66,7 +66,8 @@ test("without the permission administer, mirror copies one partition, and reject
   const cli = (line: string): ReturnType<typeof runCli> => runCli(line.split(" "), { env });
   const mirror = `mirror --from ${from} --to ${to} --until-end`;
   await cli("topic create several -p 2");
-  await cli("topic create one --retention 7d");
+  await cli("topic create limited --retention 7d");
+  await cli("topic create one");
   await cli("produce one --value a");
 
   const several = await cli(`${mirror} several`);
@@ -75,7 +76,13 @@ test("without the permission administer, mirror copies one partition, and reject
     several.stderr,
     /cannot create it \(run proglog topic create several --partitions 2/,
   );
-  assert.match((await cli(`${mirror} one`)).stderr, /without its settings[^]*mirrored 1 record/);
+  const limited = await cli(`${mirror} limited`);
+  assert.equal(limited.code, 1);
+  assert.match(
+    limited.stderr,
+    /topic create limited --partitions 1 --set '?retention\.ms=604800000/,
+  );
+  assert.match((await cli(`${mirror} one`)).stderr, /mirrored 1 record/);
   await cli("topic set one -p 2");
   const grown = await cli(`${mirror} one`);
   assert.equal(grown.code, 1);
@@ -84,9 +91,6 @@ test("without the permission administer, mirror copies one partition, and reject
   await cli("produce --value a");
   await cli("cluster erase 0");
   const erased = await cli(mirror);
-  assert.equal(erased.code, 0);
-  assert.match(
-    erased.stderr,
-    /starting at offset 0, erased records will be copied as empty records/,
-  );
+  assert.equal(erased.code, 1);
+  assert.match(erased.stderr, /from offset 0 on .* requires the administer permission/);
 });

@@ -1,5 +1,5 @@
 import { setMaxListeners } from "node:events";
-import { invalid, onAbort, pause, ProglogError } from "#base";
+import { invalid, onAbort, pause, ProglogError, shellWord } from "#base";
 import type { PartitionInfo, TopicInfo } from "#base";
 import type { Client } from "#clients/node";
 import { memoryPlan } from "#memory";
@@ -148,19 +148,16 @@ export class TopicMirror {
       noticeOfAppendTimes(this.#context, { name, settings });
     } catch (caught) {
       if (ProglogError.from(caught).code !== "PERMISSION_DENIED") throw caught;
-      if (partitions > 1) {
-        const remedy = `run proglog topic create ${name} --partitions ${partitions} on the target`;
+      // An append would create the topic with the target's default settings, which may delete more records.
+      if (partitions > 1 || Object.keys(settings).length > 0) {
+        const flags = Object.entries(settings).map((pair) => ` --set ${shellWord(pair.join("="))}`);
+        const remedy = `run proglog topic create ${name} --partitions ${partitions}${flags.join("")} on the target`;
         throw prefixed(
           `${name} does not exist on the target, and mirror cannot create it (${remedy})`,
           caught,
         );
       }
       this.#createsByAppend = true;
-      if (Object.keys(settings).length === 0) return;
-      notice(
-        this.#context,
-        `${name} will be created without its settings, because applying them requires the administer permission`,
-      );
     }
   }
 

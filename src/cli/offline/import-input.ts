@@ -13,7 +13,7 @@ import {
 import type { RecordInput } from "#base";
 import { openBatch } from "#storage/compression";
 import { toAppend, watchOrigins } from "../copied-record.ts";
-import { watchTimestamps } from "../input-timestamps.ts";
+import { checkTimestamp } from "../input-timestamps.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
@@ -62,7 +62,6 @@ export async function* jsonItems(
   const lineBytesMax = (): number =>
     takesOversized ? baseLimits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
   const watch = watchOrigins(context);
-  const timed = watchTimestamps(context);
   let lineNumber = 0;
   for await (const line of readTextLines(chunks, name, lineBytesMax)) {
     lineNumber += 1;
@@ -77,7 +76,10 @@ export async function* jsonItems(
     const isMixed = watch(line, where);
     const record = readRecordLine(line, where, headersMax);
     if (record === undefined) continue;
-    yield { record: timed(record, where), offset: isMixed ? undefined : offsetIn(line) };
+    yield {
+      record: checkTimestamp(record, line, where),
+      offset: isMixed ? undefined : offsetIn(line),
+    };
   }
 }
 

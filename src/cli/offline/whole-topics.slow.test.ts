@@ -195,7 +195,7 @@ test("an import says that offsets, settings or partitions are not kept", async (
   const read = await runCli(["consume", "orders", "-p", "all", "--json", ...at]);
   const plain = await imported(read.stdout, ...at, "-t", "orders");
   assert.equal(plain.stderr.match(/"partition" fields are ignored/g)?.length, 1);
-  assert.match(plain.stderr, /using only partition 0 of orders, which has 4 partitions/);
+  assert.match(plain.stderr, /"orders" has 4 partitions, .*select one with --partition/);
 });
 
 test("a misspelt setting that release 0.2.0 has stored does not prevent the import", async (t) => {
