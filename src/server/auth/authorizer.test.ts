@@ -220,7 +220,9 @@ describe("authorizer", () => {
     assert.equal(refusal?.code, "UNAUTHENTICATED");
     assert.equal(refusal.message, "no transport security being used");
     const withoutPolicy = new Authorizer({ rules }).callerOf(socket);
-    assert.equal(withoutPolicy.rejection(PRODUCE, "default")?.code, "UNAUTHENTICATED");
+    const forUsers = withoutPolicy.rejection(PRODUCE, "default");
+    assert.equal(forUsers?.code, "UNAUTHENTICATED");
+    assert.match(forUsers.message, /--kafka-users-file.* --insecure$/);
   });
 });
 

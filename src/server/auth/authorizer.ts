@@ -332,7 +332,12 @@ export class Authorizer {
   }
 
   #identify(socket: Duplex): Identity {
-    if (!(socket instanceof TLSSocket)) return anonymous("no transport security being used");
+    if (!(socket instanceof TLSSocket)) {
+      // The book's clients expect this exact text. Without an ACL, only a users file requires a login in plaintext.
+      const remedy =
+        ": the server has --kafka-users-file, but accepts a login on this port only over TLS. Configure TLS, or start the server with --insecure";
+      return anonymous(`no transport security being used${this.#options.policy ? "" : remedy}`);
+    }
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
     if (certificate === undefined) return anonymous("no client certificate");
     return identityOf(certificate, this.#options.rules());
