@@ -243,6 +243,7 @@ const CASES: Readonly<Record<string, Case>> = {
       bindAddr: "0.0.0.0:8401",
       serverTlsCertFile: "cert.pem",
       serverTlsKeyFile: "key.pem",
+      serverTlsCaFile: "ca.pem",
     },
     accepted: ["log.example.com"],
     rejected: [],

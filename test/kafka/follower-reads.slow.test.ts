@@ -287,9 +287,9 @@ test("after an erase command, a follower that is cut off does not send the conte
 test("a waiting fetch drops the records that are removed meanwhile", async (t) => {
   const { a, b, consumerOf, operator, writer } = await sceneOf(t);
   const cases = [
-    [b, "b", 0, () => operator.ask("EraseRecords", { log: "orders", from: 0 })],
-    [a, "a", 2, () => operator.ask("EraseRecords", { log: "orders", from: 2 })],
-    [b, "b", 4, () => operator.ask("DeleteBefore", { log: "orders", offset: 5 })],
+    [b, "b", 0, () => operator.ask("EraseRecords", { log: "orders", partition: 0, from: 0 })],
+    [a, "a", 2, () => operator.ask("EraseRecords", { log: "orders", partition: 0, from: 2 })],
+    [b, "b", 4, () => operator.ask("DeleteBefore", { log: "orders", partition: 0, offset: 5 })],
   ] as const;
   for (const [agent, rackId, offset, remove] of cases) {
     if (offset > 0) await produce(writer, FIRST, batchWith("secret"));

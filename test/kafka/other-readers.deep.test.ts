@@ -246,7 +246,18 @@ test("a mirror keeps the offsets, and continues after a gap", async (t) => {
   await page.resetGroup("billing", { topic, to: "start" });
   assert.equal((await page.describeGroup("billing")).lagRecords, 5);
 
-  await succeeds(["cluster", "erase", "0", "6", "-t", topic, "--address", standby.rpcAddress]);
+  await succeeds([
+    "cluster",
+    "erase",
+    "0",
+    "6",
+    "-t",
+    topic,
+    "-p",
+    "0",
+    "--address",
+    standby.rpcAddress,
+  ]);
   await standby.close();
   await succeeds(["log", "verify", dataDir]);
   const again = await startServer(t, { dataDir });

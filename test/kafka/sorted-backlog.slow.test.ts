@@ -60,9 +60,10 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
     for (const { partitionIndex: at, records } of responses[0]?.partitions ?? []) {
       const batches = splitBatches(records ?? new Uint8Array());
       for (const { offset, value } of batches.flatMap((batch) => decodeBatch(batch))) {
+        const next = offsets[at] as number;
         assert.deepEqual(
           [offset, String(value && Buffer.from(value))],
-          [offsets[at], erased.has(`${at} ${offset}`) ? "null" : valueAt(at, offset)],
+          [erased.has(`${at} ${next}`) ? next + 1 : next, valueAt(at, offset)],
         );
         offsets[at] = offset + 1;
       }
@@ -125,7 +126,7 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
     );
   });
 
-  await t.test("an erasure during the read changes only its own record", async () => {
+  await t.test("an erasure during the read skips only its own record", async () => {
     offsets.fill(0);
     await fetch();
     const partition = offsets.indexOf(0);

@@ -179,14 +179,14 @@ test("an erasure by offset appends a tombstone only where a former value would c
   await using fresh = await client.topic(TOPIC).table({ decode });
   await running.sync();
   for (const table of [running, fresh]) assert.deepEqual([...table], [["later", "2"]]);
-  assert.deepEqual(await operator.ask("EraseRecords", { from: 0, to: 10 }), {});
+  assert.deepEqual(await operator.ask("EraseRecords", { partition: 0, from: 0, to: 10 }), {});
 });
 
 test("a value that compaction has removed needs no tombstone, and is erased with its key", async (t) => {
   const { agent, operator, append } = await sceneOf(t, COMPACT_AT_ONCE);
   await append(0, batchOf("ann=1", "bob=1", "bob=2", "ann=2"));
   await compactWhole(agent.replica, TOPIC);
-  assert.deepEqual(await operator.ask("EraseRecords", { from: 3 }), {});
+  assert.deepEqual(await operator.ask("EraseRecords", { partition: 0, from: 3 }), {});
   assert.deepEqual(await operator.ask("EraseKey", { key: "ann" }), { ...NONE, removedRecords: 1 });
   const erased = agent.replica.topicTable.erasures.all.map(({ from, to }) => [from, to]);
   assert.deepEqual(erased, [
@@ -207,7 +207,9 @@ test("in a busy partition, a tombstone is appended, and never after a newer valu
     others.push(appendBatch(batch, { to: { topic: TOPIC, partition: 0 } }));
     return appendBatch(...args);
   });
-  assert.deepEqual(await operator.ask("EraseRecords", { from: 2, to: 4 }), { tombstones: 1 });
+  assert.deepEqual(await operator.ask("EraseRecords", { partition: 0, from: 2, to: 4 }), {
+    tombstones: 1,
+  });
   await Promise.all(others);
   assert.deepEqual((await read(0)).slice(2), ["-", "-", "bob=3", "ann", "eve=1"]);
 });
@@ -280,6 +282,6 @@ test("an erasure leaves the letters and errors of other topics alone, and names 
   t.mock.method(replicaBehind(replica).eraser, "eraseAll", () =>
     Promise.reject(new ProglogError("UNAVAILABLE", "no")),
   );
-  const { incomplete } = await operator.ask("EraseRecords", { from: 0 });
+  const { incomplete } = await operator.ask("EraseRecords", { partition: 0, from: 0 });
   assert.deepEqual(incomplete, ["The errors that consumers have reported were not erased (no)."]);
 });

@@ -252,23 +252,19 @@ describe("whole topics over HTTP", () => {
     });
   });
 
-  test("an answer says if it is about partition 0 of several that no request has named", async () => {
-    await topicWith("several", [1, 0, 0]);
-    await topicWith("single", [1]);
-    for (const [query, count] of [
-      ["several", "3"],
-      ["several&partition=0", null],
-      ["several&partition=all", null],
-      ["single", null],
-    ]) {
-      for (const call of [
-        get(`/v1/records?topic=${query}`),
-        get(`/v1/offsets?topic=${query}`),
-        post(`/v1/records?topic=${query}`, { value: "x" }),
-      ]) {
-        assert.equal((await call).headers.get("proglog-partitions"), count, String(query));
-      }
-    }
+  test("a request without a partition uses the whole topic, unless it has a single offset", async () => {
+    await topicWith("several", [1, 0, 2]);
+    const path = "/v1/records?topic=several";
+    assert.deepEqual(positionsOf(await linesOf(path)).sort(), ["0/0", "2/0", "2/1"]);
+    await refused(get(`${path}&offset=0`), 400, /has 3 partitions/);
+    await refused(get("/v1/offsets?topic=several"), 400, /has 3 partitions/);
+    const keys = ["a", "b", "c", "d", "e", "f"];
+    const records = keys.map((key) => ({ key, value: "x" }));
+    const { partitions } = await ok<Placed>(post(path, { records }));
+    assert.deepEqual(
+      partitions,
+      keys.map((key) => partitionOfKey(Buffer.from(key), 3)),
+    );
   });
 
   test("the book's append rejects a field that it would ignore", async () => {

@@ -5,7 +5,7 @@
  *
  * - follower-uncommitted: a record that a consumer got is never replaced by an acknowledged one.
  * - follower-erased: a fetch that is sent after an erasure was acknowledged does not return the content.
- * - follower-gap: a consumer gets consecutive offsets of a partition without transactions.
+ * - follower-gap: a consumer gets consecutive offsets of a partition without transactions, except erased ones.
  * - follower-error: a server reports neither a kept offset as out of range, nor an existing topic as unknown.
  */
 import {
@@ -30,7 +30,7 @@ import type { Part, Scene } from "./feature.ts";
 
 const RECORDS = "records fetched from followers";
 const OF_TRANSACTIONS = "records of transactions fetched from followers";
-const ERASED = "erased records fetched from followers";
+const ERASED = "fetches of erased records from followers";
 /** Not longer on a busy machine, because a wrong response may be possible only until a lease expires. */
 const PAUSE_MS = 200;
 const ERASURE_LOOK_MS = 50;
@@ -50,6 +50,8 @@ export interface Source {
   lastErased(): number | undefined;
   /** The moment at which the erasure of a record was acknowledged, or Infinity. */
   erasedAt(offset: number): number;
+  /** Whether an erasure of the record was requested. A fetch may then skip it. */
+  mayBeErased?(offset: number): boolean;
   saw(reader: string, offset: number, text: string): void;
 }
 
@@ -86,10 +88,13 @@ export class FetchJudge {
     if (isOutOfRange || errorCode === KAFKA_ERROR.unknownTopicOrPartition) {
       violate("follower-error", `error ${errorCode} at offset ${from}`);
     }
-    for (const [at, { offset, text }] of records.entries()) {
-      if (!source.hasTransactions && offset !== from + at) {
-        violate("follower-gap", `offset ${offset} instead of ${from + at}`);
+    let next = from;
+    for (const { offset, text } of records) {
+      while (next < offset && source.mayBeErased?.(next) === true) next++;
+      if (!source.hasTransactions && offset !== next) {
+        violate("follower-gap", `offset ${offset} instead of ${next}`);
       }
+      next = offset + 1;
       if (text !== "" && source.erasedAt(offset) < sentAt) {
         violate("follower-erased", `offset ${offset} was erased, but has ${text.slice(0, 80)}`);
       }
@@ -122,6 +127,7 @@ export class FetchJudge {
       kept: () => history.deletedTo,
       lastErased: () => history.lastErased,
       erasedAt: (offset) => history.erasedAt(offset),
+      mayBeErased: (offset) => history.mayBeErased(offset),
       saw(reader, offset, text) {
         history.saw(offset, text);
         const name = nameOf(text);
@@ -249,10 +255,10 @@ class Consumer implements Disposable {
       const last = batches.at(-1);
       if (last !== undefined) ends.set(source, batchEndOffset(last));
       if (!isFollower) continue;
-      for (const { offset, text } of records) {
+      if (last !== undefined && source.erasedAt(from) < sentAt) journal.count(ERASED);
+      for (const { text } of records) {
         journal.count(RECORDS);
-        if (source.erasedAt(offset) < sentAt) journal.count(ERASED);
-        else if (source.hasTransactions && text.includes("@")) journal.count(OF_TRANSACTIONS);
+        if (source.hasTransactions && text.includes("@")) journal.count(OF_TRANSACTIONS);
       }
     }
     return ends;

@@ -133,6 +133,7 @@ test("a follower sends consecutive committed records, no erased content, and no 
   acknowledge();
   assert.equal(fetch(0, [0], 0, sentAt), "");
   assert.equal(fetch(0, [0]), "follower-erased");
+  assert.equal(fetch(0, [1]).includes("follower-gap"), false, "an erased record is skipped");
   history.deletedBefore(1);
   assert.equal(fetch(0, [], KAFKA_ERROR.offsetOutOfRange), "");
   assert.equal(fetch(1, [], KAFKA_ERROR.offsetOutOfRange), "follower-error");

@@ -72,7 +72,7 @@ export function recordTests(): void {
     await rows.nth(1).waitFor();
 
     await using operator = new ClusterClient(server.address, { log: "orders" });
-    await operator.ask("EraseRecords", { from: 0 });
+    await operator.ask("EraseRecords", { partition: 0, from: 0 });
     await page.goto(link);
     await details.getByText("This record was erased").waitFor();
   });

@@ -53,10 +53,7 @@ try {
     if (partitions.add(partition).size < 8) await orders.produce({ value: "next" });
   }
   report.partitions = [...partitions].sort();
-  report.warnings = 0;
-  console.warn = () => (report.warnings += 1);
-  await log.topic("orders").read(0);
-  await log.topic("orders").offsets();
+  report.ambiguous = (await log.topic("orders").read(0).catch((error) => error)).code;
   const other = connect(new URLSearchParams(location.search).get("closed"), { attemptsMax: 1 });
   report.closed = (await other.offsets().catch((error) => error)).code;
 } catch (error) {
@@ -182,7 +179,7 @@ test("a page in Chromium appends, reads and follows", needsBrowser, async (t) =>
     leads: [true],
     refused: [true, "OFFSET_MISMATCH", true],
     partitions: [0, 1, 2, 3, 4, 5, 6, 7],
-    warnings: 1,
+    ambiguous: "INVALID_ARGUMENT",
     closed: "UNAVAILABLE",
   });
 });

@@ -28,8 +28,9 @@ function doubtfulLeader() {
   /** Returns a function that estimates the backlog of a new topic. */
   const topicOf = (name: string, length = 1) => {
     const offsets = { lowestOffset: 0, nextOffset: 9, visibleEnd: 9, appendedBytes: 0 };
-    const partitions = Array.from({ length }, () => ({ ...offsets, topic: { name } }));
-    const topic = { name, partitions } as unknown as Partition["topic"];
+    const settings = { "retention.unfinished": "keep" };
+    const partitions = Array.from({ length }, () => ({ ...offsets, topic: { name, settings } }));
+    const topic = { name, settings, partitions } as unknown as Partition["topic"];
     return (kind: "unfinished" | "kept" = "unfinished") =>
       backlogs.largest(topic, { kind, thresholdBytes: 100 }).bytes;
   };
