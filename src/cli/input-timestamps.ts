@@ -14,8 +14,9 @@ export function checkTimestamp<R extends RecordInput>(
 ): R {
   const problem = timestampUnitProblem('"timestamp_ms"', record.timestampMs);
   if (problem === undefined) return record;
-  if (!OFFSET_FIELD.test(Buffer.from(line).toString("latin1")))
+  if (!OFFSET_FIELD.test(Buffer.from(line).toString("latin1"))) {
     throw invalid(`${where}: ${problem}`);
+  }
   // The client accepts any timestamp in a record that has an `offset`.
   return Object.assign(record, { offset: 0 });
 }
