@@ -129,18 +129,21 @@ test("both clients, the command line and HTTP set and remove the backlog limit",
   await assert.rejects(client.changeTopic("jobs", twice), /given twice/);
 });
 
-test("ifMissing succeeds if the topic cannot be described", async () => {
-  const warnings: string[] = [];
+test("ifMissing needs to describe the topic only if it must keep unfinished records", async () => {
   const denied = () => Promise.reject(new ProglogError("PERMISSION_DENIED", "denied"));
   const admin = new Admin({
     call: () => Promise.reject(new ProglogError("TOPIC_EXISTS", "exists")),
     listTopics: denied,
     describeTopic: denied,
     work: denied,
-    warnings: new Warnings((text) => warnings.push(text)),
+    warnings: new Warnings(assert.fail),
   });
-  assert.deepEqual(await admin.createTopic("mails", KEEP), { created: false });
-  assert.match(warnings.join(), /could not check that it keeps unfinished records: denied/);
+  const plain = { ifMissing: true, partitions: 2 };
+  assert.deepEqual(await admin.createTopic("mails", plain), { created: false });
+  await assert.rejects(admin.createTopic("mails", KEEP), {
+    code: "PERMISSION_DENIED",
+    message: /could not check that it keeps unfinished records: denied/,
+  });
 });
 
 test("if_missing shows settings only to a caller that may describe the topic", async (t) => {
