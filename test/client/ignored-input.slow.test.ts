@@ -56,11 +56,14 @@ for (const kind of ["node", "browser"]) {
         [() => topic.produce({ value }, { jobId: "a", attempts: 3 } as object), /"attempts"/],
         [() => topic.produce({ value }, { id: 42 } as object), /id must be a string/],
         [() => topic.produce({ value }, 5_000 as never), /expects an object/],
+        [() => topic.records({ folow: true } as object), /Did you mean "follow"/],
+        [() => topic.offsets({ timestamp: 1 } as object), /no option "timestamp"/],
         [() => topic.cancel("a", { force: true } as object), /"force"/],
       ]);
     }
     await assertRejected([
       [() => client.produce({ value }, { jobId: "a" }), /"default" does not support jobId/],
+      [() => client.read(0, { minOfset: 1 } as object), /Did you mean "minOffset"/],
       [() => client.topic("new", { create: "false" as never }), /"create" must be true or false/],
       [() => client.topic("out", { partiton: 1 } as object), /Did you mean "partition"/],
       [() => client.deleteTopic("out", { dryRun: true } as object), /"dryRun"/],

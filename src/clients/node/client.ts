@@ -109,9 +109,10 @@ export class Client extends Topic implements AsyncDisposable {
 
   /**
    * Opens a job queue, and creates what is missing: the topic `name`, with priorities, and the group `<name>-workers`.
-   * The topic keeps unfinished jobs, and finished ones for a week. An existing topic is never changed, with a warning if
-   * it differs. Opening it needs only the permission `produce` or `consume`. There is nothing to close.
+   * The topic keeps unfinished jobs, and finished ones for a week. An existing topic is never changed. Opening it needs
+   * only the permission `produce` or `consume`. There is nothing to close.
    *
+   * @throws `INVALID_ARGUMENT` if the topic contradicts the options, or could delete unfinished jobs.
    * @throws `UNKNOWN_LOG` if the topic is missing and `create` is false.
    * @throws `PERMISSION_DENIED` if the topic is missing and the client lacks `administer` for it.
    * @example
