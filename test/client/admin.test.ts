@@ -68,7 +68,7 @@ describe("administration", () => {
       for (const value of "ab") await topic.produce({ key: "k", value });
       await topic
         .consumer(name, { attempts: 1, follow: false, onError: () => undefined })
-        .run(() => new Promise(() => undefined), { timeoutMs: 1 });
+        .run(() => assert.fail("becomes a dead letter"));
       for (const options of [
         {},
         { pause: true },

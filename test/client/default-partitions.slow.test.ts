@@ -48,7 +48,9 @@ test("each way to append puts a key into Kafka's partition, in order", async (t)
     },
     producer: async (client, name) => {
       await using producer = client.topic(name).producer({ batchBytesMax: 100 });
-      for (const each of twice) producer.trySend(each);
+      // Until the producer has its identity, it buffers only one batch.
+      await producer.identify();
+      for (const each of twice) assert.ok(producer.trySend(each));
     },
     send: async (client, topic) => {
       await using producer = client.producer({ idempotent: false });

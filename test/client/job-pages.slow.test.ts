@@ -1,7 +1,6 @@
 /** What an admin page asks about jobs: records, priorities, finished jobs and delayed jobs by id, through both clients. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { Warnings } from "../../src/base/index.ts";
 import * as browser from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import type { Topic } from "../../src/clients/node/index.ts";
@@ -61,23 +60,17 @@ for (const kind of ["node", "browser"] as const) {
     assert.equal(record?.value?.length, 2 * MIB);
   });
 
-  test(`${kind}: delayed jobs are changed by their jobId, and a string causes a warning`, async (t) => {
+  test(`${kind}: delayed jobs are changed by their jobId, and a string is rejected`, async (t) => {
     const { admin, jobs } = await start(t, kind);
-    const { mock } = t.mock.method(Warnings.prototype, "once", () => undefined);
     const job = { jobId: 7 };
     const add = () => jobs.produce({ value: "x" }, { ...job, ...LATER });
     const stateOf = async () => (await jobs.jobState(GROUP, job)).state;
     const first = await add();
-    assert.deepEqual(
-      [await jobs.pending("7"), await jobs.reschedule("7", LATER), await jobs.tryCancel("7")],
-      [undefined, false, false],
-    );
-    await jobs.cancel("7");
+    await assert.rejects(jobs.pending("7"), /use pending\(\{ jobId \}\)/);
+    await assert.rejects(jobs.reschedule("7", LATER), /use reschedule\(\{ jobId \}\)/);
+    await assert.rejects(jobs.tryCancel("7"), /use tryCancel\(\{ jobId \}\)/);
+    await assert.rejects(jobs.cancel("7"), /use cancel\(\{ jobId \}\)/);
     await jobs.cancel("8");
-    assert.deepEqual(
-      mock.calls.map((call) => /use (\w+)\(\{ jobId \}\)/.exec(String(call.arguments[0]))?.[1]),
-      ["pending", "reschedule", "tryCancel", "cancel"],
-    );
     const { id, jobId } = (await jobs.pending(job)) ?? assert.fail();
     assert.deepEqual([id, jobId], [first.id, "7"]);
     assert.equal((await all(admin.pendingRecords("jobs")))[0]?.jobId, "7");

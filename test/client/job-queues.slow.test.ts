@@ -339,13 +339,14 @@ test("a job's state needs consume on its topic, and a dead letter's error needs 
   }
 });
 
-test("a handle without a partition looks where it appends", async (t) => {
+test("an offset needs its partition once the topic has several", async (t) => {
   const { client, cli } = await start(t);
   await client.createTopic("jobs");
   const jobs = client.topic("jobs");
   const position = await jobs.produce({ value: "a" });
   await client.changeTopic("jobs", { partitions: 2 });
-  assert.deepEqual(await jobs.jobState("mailer", position), {
+  await assert.rejects(jobs.jobState("mailer", position), /specify the job's partition/);
+  assert.deepEqual(await jobs.jobState("mailer", { ...position, partition: 0 }), {
     state: "waiting",
     partition: 0,
     offset: 0,

@@ -86,7 +86,7 @@ test("a topic keeps its priorities and its partitions, and needs feature level 8
   await assert.rejects(held.createTopic("x", { priorities: true }), /feature level 8/);
 });
 
-test("without a priority, every key is normal, and only readers are warned", async (t) => {
+test("without a priority, every key is normal, and a read by offset needs a partition", async (t) => {
   const { agent, client, web, warnings } = await start(t);
   await using producer = client.topic("jobs", ALL).producer();
   for (const record of KEYED) {
@@ -111,9 +111,8 @@ test("without a priority, every key is normal, and only readers are warned", asy
     (error) => partitionCountIn(error, "jobs") === 1,
   );
   assert.equal(warnings.join(), "");
-  await client.topic("jobs").read(0);
-  await web.topic("jobs").read(0);
-  assert.match(warnings.join(), /only the normal records.*only partition 0/);
+  await assert.rejects(client.topic("jobs").read(0), /has 3 partitions/);
+  await assert.rejects(web.topic("jobs").read(0), /has 3 partitions/);
 });
 
 test("every way to append takes a priority, and its result names the partition", async (t) => {

@@ -151,7 +151,7 @@ for (const kind of ["node", "browser"] as const) {
       ["add", [mail, { id: "proglog:0:1" }], /reserved/],
       ["add", [mail, { id: "" }], /id must be a string of 1 to 256 bytes/],
       ["add", [mail, { removeOnComplete: true }], /"removeOnComplete".*retention/],
-      ["work", [() => undefined, { from: "end" }], /use cancelAll/],
+      ["work", [() => undefined, { from: "end" }], /call cancelAll/],
       ["add", [undefined], /JSON cannot represent/],
       ["addAll", [[{ data: mail }, { name: "welcome", data: mail }]], /jobs have no name/],
       ["addAll", [[mail]], /takes \[\{ data, \.\.\.options \}\]/],
@@ -206,8 +206,8 @@ test("a schema validates added jobs, and an invalid stored one dies without hidi
     },
     { follow: false, onError: (_error, job) => errors.push([job?.id, job?.data]) },
   ).done;
-  assert.deepEqual(seen, [1, 2]);
   assert.deepEqual(errors, [["invalid", undefined]]);
+  assert.deepEqual(seen, [1, 2]);
   assert.deepEqual((await queue.get("first"))?.data, { n: 1 });
   const { state, data, error } = await queue.wait("invalid");
   assert.deepEqual([state, data], ["dead", undefined]);

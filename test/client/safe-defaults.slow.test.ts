@@ -200,7 +200,8 @@ test("a server merges partial nested options with their defaults", async (t) => 
 
 test("the stack of an error names the function that awaits the call", async (t) => {
   const { rpcAddress } = await startServer(t, RELAXED);
-  await using client = connect(rpcAddress);
+  const client = connect(rpcAddress);
+  t.after(() => client.close().catch(() => undefined));
   const page = connectHttp(`http://${rpcAddress}`);
   const all = { partition: "all" } as const;
   const own = [client.topic("ordres"), client.topic("ordres", all)] as const;
@@ -243,4 +244,6 @@ test("the stack of an error names the function that awaits the call", async (t) 
     if (!String(stack).includes("placeOrder")) lacking.push(`${at}: ${String(call)}`);
   }
   assert.deepEqual(lacking, []);
+  // Two producers are still open, and have lost their records.
+  await assert.rejects(client.close(), /records may be lost/);
 });

@@ -121,7 +121,7 @@ describe("records in a web page", () => {
       return Promise.resolve(Response.json({ lowest: 0, next: 1 }));
     };
     await connect({ fetch: answer }).offsets();
-    assert.deepEqual(asked, ["http://127.0.0.1:8080/v1/offsets"]);
+    assert.deepEqual(asked, ["http://127.0.0.1:8080/v1/offsets?linearizable=true"]);
   });
 
   test("a record that is too large is rejected together with the others of its batch", () =>
@@ -233,7 +233,7 @@ describe("streams in a web page", () => {
       });
     }));
 
-  test("wait for a server that is behind the records that the page knows", async () => {
+  test("stale reads wait for a server that is behind the records that the page knows", async () => {
     const leader = await ServedLog.start();
     const asked: string[] = [];
     await using server = await HttpServer.start({}, leader);
@@ -242,13 +242,17 @@ describe("streams in a web page", () => {
         const { pathname, search } = new URL(input instanceof Request ? input.url : input);
         asked.push(pathname + search);
         // As a follower that does not have the last records yet.
-        if (pathname === "/v1/offsets") return Response.json({ lowest: 0, next: 1 });
+        if (pathname === "/v1/offsets" && !search.includes("linearizable=true")) {
+          return Response.json({ lowest: 0, next: 1 });
+        }
         return fetch(input, init);
       },
     });
     const read = async (options: Parameters<HttpLog["records"]>[0]): Promise<string> => {
       let all = "";
-      for await (const { value } of log.records(options)) all += textOf(value);
+      for await (const { value } of log.records({ consistency: "stale", ...options })) {
+        all += textOf(value);
+      }
       return all;
     };
     for (const value of ["0", "1", "2"]) await leader.append({ value: Buffer.from(value) });
@@ -262,13 +266,12 @@ describe("streams in a web page", () => {
     assert.deepEqual(
       asked.filter((path) => path.startsWith("/v1/records?")),
       [
-        "/v1/records?offset=9007199254740991&limit=1",
         "/v1/records?offset=2&follow=true&limit=1",
         "/v1/records?offset=0&follow=true&limit=2&min_offset=1",
-        "/v1/records?offset=1&limit=1&min_offset=2",
+        "/v1/records?offset=1&limit=1&min_offset=2&linearizable=true",
         "/v1/records?offset=0&follow=true&limit=5&min_offset=4",
         "/v1/records?offset=1&follow=true&limit=4&min_offset=4",
-        "/v1/records?offset=0&limit=1&min_offset=4",
+        "/v1/records?offset=0&limit=1&min_offset=4&linearizable=true",
       ],
     );
   });

@@ -111,21 +111,13 @@ describe("topics in a web page", () => {
     );
   });
 
-  test("partition 0 of several is reported once", async (t) => {
-    const warn = t.mock.method(console, "warn", () => undefined);
+  test("a record names its topic and partition, and can be appended to another topic", async () => {
     await log.createTopic("several", { partitions: 2 });
     await log.topic("several", { partition: 0 }).produce({ value: "x", headers: { trace: "7" } });
     const read = await log.topic("several", { partition: 0 }).read(0);
     assert.deepEqual([read.topic, read.partition, read.headers[0]?.key], ["several", 0, "trace"]);
     await log.produce(read);
     assert.equal((await log.read(0)).topic, "default");
-    assert.equal(warn.mock.callCount(), 0);
-    for (let n = 0; n < 2; n++) {
-      await log.topic("several").produce({ value: "x" });
-    }
-    const said = warn.mock.calls.map((call) => String(call.arguments[0]));
-    assert.equal(said.length, 1);
-    assert.match(said.join("\n"), /2 partitions.*"all"/);
     await assert.rejects(log.produce({ value: "x", headers: new Map() as never }), /plain object/);
   });
 

@@ -205,16 +205,17 @@ test("a client reads its own writes on every server", () =>
     server.onCall = (name, request) => {
       if (name === "Consume") asked.push(decodeConsumeRequest(request));
     };
+    const stale = { consistency: "stale" } as const;
     server.add("0", "1");
-    await client.read(0);
+    await client.read(0, stale);
     await client.produce({ value: bytes("2") });
-    await client.read(0);
+    await client.read(0, stale);
     await using producer = client.producer();
     await (
       await producer.send({ value: bytes("3") })
     ).ack;
-    await client.read(0, { consistency: "linearizable" });
-    await client.read(0, { minOffset: 1 });
+    await client.read(0);
+    await client.read(0, { ...stale, minOffset: 1 });
     assert.deepEqual(
       asked.map((request) => {
         const { minOffset, linearizable } = request as ReturnType<typeof decodeConsumeRequest>;
@@ -239,21 +240,26 @@ test("the end of the log includes records that the asked server lacks", () =>
     };
     // As a follower that does not have the last records yet.
     server.nextTold = 1;
-    assert.equal((await client.offsets()).next, 1);
-    assert.equal((await client.offsets({ consistency: "linearizable" })).next, 3);
+    const stale = { consistency: "stale" } as const;
+    assert.equal((await client.offsets(stale)).next, 1);
+    assert.equal((await client.offsets()).next, 3);
     const late = { timestampMs: Date.now() + 60_000 };
-    assert.equal((await client.offsets(late)).atTimestamp, undefined);
-    const lacked = await client.offsets({ ...late, consistency: "linearizable" });
+    assert.equal((await client.offsets({ ...late, ...stale })).atTimestamp, undefined);
+    const lacked = await client.offsets(late);
     assert.equal(lacked.atTimestamp, 1, "the server cannot tell the time of records that it lacks");
-    assert.equal(await read({}), "0");
-    assert.equal(await read({ minOffset: 1 }), "01");
-    assert.equal(await read({ from: 2 }), "2", "appended by another client");
-    assert.equal(await read({ consistency: "linearizable" }), "012");
+    assert.equal(await read(stale), "0");
+    assert.equal(await read({ ...stale, minOffset: 1 }), "01");
+    assert.equal(await read({ ...stale, from: 2 }), "2", "appended by another client");
+    assert.equal(await read({}), "012");
     assert.equal(await read({ from: 3 }), "", "the end");
     const since = new Date(1001);
-    assert.equal(await read({ from: since, consistency: "linearizable" }), "12");
+    assert.equal(await read({ from: since }), "12");
     await client.produce({ value: bytes("3") });
-    assert.equal(await read({ from: since }), "123", "records of this client are included");
+    assert.equal(
+      await read({ ...stale, from: since }),
+      "123",
+      "records of this client are included",
+    );
     assert.equal(await read({ from: "end" }), "");
     await assert.rejects(read({ from: 5 }), (error: ProglogError) => {
       assert.deepEqual({ ...error.details }, { offset: "5", lowest: "0", highest: "3", next: "4" });
@@ -303,14 +309,18 @@ test("at most a thousand appends run at once, and reads do not wait for them", (
   withServer(async (server, client) => {
     server.add("0");
     server.holds = true;
+    const abort = new AbortController();
     const held = Promise.allSettled(
-      Array.from({ length: 1_010 }, () => client.produce({ value: null })),
+      Array.from({ length: 1_010 }, () =>
+        client.produce({ value: null }, { signal: abort.signal }),
+      ),
     );
     await untilTurn(() => server.calls.get("Produce") === 1_000);
     assert.equal((await client.read(0)).offset, 0);
-    await client.close();
+    assert.equal(server.calls.get("Produce"), 1_000);
+    abort.abort();
     const errors = (await held).map((one) => (one as PromiseRejectedResult).reason as ProglogError);
-    assert.ok(errors.every(({ code }) => code === "CLOSED"));
+    assert.ok(errors.every(({ code }) => code === "CANCELLED"));
     assert.equal(errors.filter(({ notAppended }) => notAppended).length, 10);
   }));
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { describe, test, type TestContext } from "node:test";
+import { describe, test } from "node:test";
 import { type Client, connect, type ConnectOptions, type ProglogError } from "./index.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
@@ -86,33 +86,29 @@ describe("an option that connect does not have", () => {
     );
   });
 
-  test("with an address: is a warning, once, because existing programs must keep working", async (t: TestContext) => {
-    const emit = t.mock.method(process, "emitWarning", () => undefined);
-    await connect("127.0.0.1:1", misspelt).close();
-    await connect("127.0.0.1:1", misspelt).close();
+  test("with an address: is an error, unless its value is undefined", async () => {
+    assert.throws(() => connect("127.0.0.1:1", misspelt), { message: sentence });
     await connect("127.0.0.1:1", { other: undefined } as ConnectOptions).close();
-    assert.equal(emit.mock.callCount(), 1);
-    assert.match(String(emit.mock.calls[0]?.arguments[0]), sentence);
   });
 });
 
-test("a warning names an unknown option of a call, once", async (t: TestContext) => {
-  const emit = t.mock.method(process, "emitWarning", () => undefined);
+test("a call rejects an unknown option, and names it", async () => {
   await using server = await FakeLogServer.start();
   await using client = connect(server.address);
   const wrong = { expectOffset: 0 } as object;
-  await client.produce({ value: "a" }, wrong);
-  await client.produce({ value: "b" }, wrong);
-  await client.read(0, wrong);
-  for await (const { offset } of client.records(wrong)) assert.ok(offset < 2);
-  await client.offsets(wrong);
-  await client.producer(wrong).close();
-  await client.servers(wrong);
-  const texts = emit.mock.calls.map(({ arguments: [text] }) => String(text));
-  assert.deepEqual(
-    texts.map((text) => /^(\w+\(\)) has no option "expectOffset"; its options are/.exec(text)?.[1]),
-    ["produce()", "read()", "records()", "offsets()", "producer()", "servers()"],
-  );
+  const calls = {
+    produce: () => client.produce({ value: "a" }, wrong),
+    read: () => client.read(0, wrong),
+    records: () => client.records(wrong),
+    offsets: () => client.offsets(wrong),
+    producer: () => client.producer(wrong),
+    servers: () => client.servers(wrong),
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    const message = new RegExp(`^${name}\\(\\) has no option "expectOffset"; its options are`);
+    await assert.rejects(async () => call(), { code: "INVALID_ARGUMENT", message });
+  }
+  assert.equal(server.calls.get("Produce"), undefined);
 });
 
 test("an invalid time limit, and an address that is no string, are rejected at once", () => {

@@ -237,15 +237,18 @@ describe("many calls that fail together", () => {
     const before = sockets();
     const cluster = await FakeCluster.start(3);
     cluster.elect(undefined);
-    const client = connect(cluster.address, { retry: FAST });
+    const client = connect(cluster.address, { retry: FAST, timeoutMs: 1_000 });
     const produced = Array.from({ length: 100 }, () => client.produce({ value: null }));
     const following = client.records({ from: 0, follow: true }).next();
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    await client.close();
-    const outcomes = await Promise.allSettled([...produced, following]);
-    for (const outcome of outcomes) {
+    const outcomes = Promise.allSettled([...produced, following]);
+    await assert.rejects(client.close(), /records may be lost/);
+    for (const outcome of await outcomes) {
       assert.equal(outcome.status, "rejected");
-      assert.ok(["CLOSED", "NOT_LEADER"].includes((outcome.reason as ProglogError).code));
+      assert.ok(
+        ["CLOSED", "NOT_LEADER", "DEADLINE_EXCEEDED"].includes(
+          (outcome.reason as ProglogError).code,
+        ),
+      );
     }
     await cluster[Symbol.asyncDispose]();
     while (sockets() > before) await new Promise((resolve) => setImmediate(resolve));

@@ -11,6 +11,9 @@ const ONE_ATTEMPT = {
   timeoutMs: Infinity,
 };
 
+/** A stale read shows which server has responded. */
+const STALE = { consistency: "stale" } as const;
+
 describe("health checks of the client", { concurrency: true }, () => {
   useSteadyTimeInSuite();
 
@@ -22,9 +25,9 @@ describe("health checks of the client", { concurrency: true }, () => {
       late.health = "NOT_SERVING";
       for (const server of cluster.servers) if (server !== late) server.add("a");
       await using client = connect(cluster.address);
-      for (let i = 0; i < 6; i++) assert.equal((await client.offsets()).next, 1);
+      for (let i = 0; i < 6; i++) assert.equal((await client.offsets(STALE)).next, 1);
       late.health = "SERVING";
-      await until(async () => (await client.offsets()).next === 0, "it gets no reads");
+      await until(async () => (await client.offsets(STALE)).next === 0, "it gets no reads");
     });
   }
 
@@ -52,9 +55,9 @@ describe("health checks of the client", { concurrency: true }, () => {
     assert.ok(leader && follower);
     leader.add("a");
     await using client = connect(cluster.address, { timeoutMs: 9_000 });
-    await until(async () => (await client.offsets()).next === 0, "the follower gets no reads");
+    await until(async () => (await client.offsets(STALE)).next === 0, "the follower gets no reads");
     follower.health = undefined;
-    assert.equal((await client.offsets()).next, 1);
+    assert.equal((await client.offsets(STALE)).next, 1);
   });
 
   test("if no server is ready, reads are answered and streams stay", async () => {
@@ -65,7 +68,7 @@ describe("health checks of the client", { concurrency: true }, () => {
     await until(() => cluster.servers.some(({ open }) => open === 1), "there is no stream");
     for (const server of cluster.servers) server.health = "NOT_SERVING";
     await until(() => Math.min(...cluster.calls("Check")) >= 3, "the servers are not checked");
-    assert.equal((await client.offsets()).next, 0);
+    assert.equal((await client.offsets(STALE)).next, 0);
     for (const server of cluster.servers) server.add("a");
     assert.equal((await first).value?.text(), "a");
     assert.deepEqual(cluster.calls("ConsumeBatches").toSorted(), [0, 0, 1]);
@@ -77,7 +80,7 @@ describe("health checks of the client", { concurrency: true }, () => {
     await using writer = connect(cluster.address);
     await using reader = connect(alone.address);
     await writer.produce({ value: "a" });
-    await reader.offsets();
+    await reader.offsets(STALE);
     assert.deepEqual([...cluster.calls("Check").slice(1), ...alone.calls("Check")], [0, 0, 0]);
   });
 });

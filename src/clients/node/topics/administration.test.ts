@@ -12,10 +12,9 @@ test("a change of a topic invalidates each cache of that topic, even if its outc
   const calls = {
     attempts: () => Promise.reject(new ProglogError("DEADLINE_EXCEEDED", "no response")),
     counts: cache("counts"),
-    unnamed: cache("unnamed"),
     priorities: cache("priorities"),
   };
   const ports = adminPorts(calls as unknown as Calls);
   await assert.rejects(ports.call("DeleteTopic", { name: "jobs" }, undefined), /no response/);
-  assert.deepEqual(forgotten, ["counts jobs", "unnamed jobs", "priorities jobs"]);
+  assert.deepEqual(forgotten, ["counts jobs", "priorities jobs"]);
 });
