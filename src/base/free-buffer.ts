@@ -1,10 +1,12 @@
-/**
- * An `ArrayBuffer` with the ES2024 method `transfer`. Node 20 does not have that method, so on Node 20 `freeBuffer`
- * does nothing, and buffers are freed only by the garbage collector.
- */
+/** An `ArrayBuffer` with the ES2024 method `transfer`, which Node 20 does not have. */
 interface Transferable {
   transfer?(bytes: number): unknown;
 }
+
+/** Without `transfer`, freeing a buffer takes over a microsecond, so smaller ones are left to the garbage collector. */
+const POSTED_BYTES_MIN = 32 * 1024;
+
+let closedPort: InstanceType<typeof MessageChannel>["port1"] | undefined;
 
 /**
  * Frees a buffer's memory without waiting for garbage collection. All its views become empty, so the caller must be its
@@ -15,7 +17,14 @@ interface Transferable {
  * causes no page faults.
  */
 export function freeBuffer(buffer: ArrayBufferLike): void {
-  (buffer as Transferable).transfer?.(0);
+  const transferable = buffer as Transferable;
+  if (transferable.transfer !== undefined) {
+    transferable.transfer(0);
+  } else if (buffer.byteLength >= POSTED_BYTES_MIN && typeof MessageChannel === "function") {
+    // A closed port detaches the buffers that are transferred to it, and drops them with the message.
+    if (closedPort === undefined) (closedPort = new MessageChannel().port1).close();
+    closedPort.postMessage(undefined, [buffer as ArrayBuffer]);
+  }
 }
 
 /**
