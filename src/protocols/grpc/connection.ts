@@ -1,9 +1,10 @@
-import type { Http2Session } from "node:http2";
+import type { Http2Session, ServerHttp2Stream } from "node:http2";
 import type { Duplex } from "node:stream";
 import { CLUSTER_METHODS, JOB_STREAM_METHODS, LOG_METHODS } from "#api/codecs";
 import { ResponseSlots } from "#server/service";
 import type { Account, Caller } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
+import { freeingWrite } from "./freeing-write.ts";
 import * as limits from "./limits.ts";
 import { IdleStreams } from "./pooled-stream.ts";
 import type { PooledStream } from "./pooled-stream.ts";
@@ -91,6 +92,7 @@ export class GrpcConnection {
   /** Whether a ping has already been sent during the client's current period of silence. */
   #asked = true;
   #isPaused = false;
+  readonly #write = freeingWrite(() => (this.#handle()?.writeQueueSize ?? 0) > 0);
 
   constructor(socket: Duplex, caller: Caller | undefined, account: Account) {
     this.socket = socket;
@@ -147,6 +149,11 @@ export class GrpcConnection {
   /** Counts a request on a stream that may have been idle. */
   use(stream: PooledStream): void {
     if (this.idleStreams.delete(stream)) this.#unusedChecks = 0;
+  }
+
+  /** Makes the stream of a gRPC call free each large message when its write has ended. */
+  freeSentMessages(stream: ServerHttp2Stream): void {
+    stream.write = this.#write;
   }
 
   /** Counts a chunk of a request. */

@@ -282,6 +282,7 @@ export class GrpcConnections {
       return false;
     }
     attachCall(headers, call);
+    connection.freeSentMessages(stream);
     stream.on("data", (chunk: Buffer) => call.received(chunk));
     // Use `on` rather than `once`, which would allocate two extra functions per call. `close` is never emitted twice.
     stream.on("close", () => this.#end(call));

@@ -10,11 +10,12 @@ import {
   throttleNotice,
   withFields,
 } from "#base";
-import { isLargeRequest, QuotaTurn } from "#server/service";
+import { QuotaTurn } from "#server/service";
 import type { ClientSession, ClientTable, QuotaKey } from "#server/service";
 import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next, Status } from "./intercepted-call.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { explainRejections } from "./message-size.ts";
 import type { MessageDecoder, OpenCall } from "./open-call.ts";
@@ -127,7 +128,9 @@ class MeteredCall extends InterceptedCall {
     this.#client.count(0, 0, message.length);
     super.sendMessage(message, callback);
     // grpc-js has copied the message, but keeps the original too until the copy is sent. The meter counts only one.
-    if (isLargeRequest(message.length)) handedOverIn([message]).forEach(freeBuffer);
+    if (message.length >= serviceLimits.responseBytesMin) {
+      handedOverIn([message]).forEach(freeBuffer);
+    }
   }
 
   override sendStatus(status: Status): void {

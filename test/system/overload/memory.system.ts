@@ -76,6 +76,8 @@ const CONSUME_STREAM = "/log.v1.Log/ConsumeStream";
 const WATCH = "/grpc.health.v1.Health/Watch";
 /** After this number of calls of another client, the server has produced its next answer. */
 const CALLS_BESIDE = 20;
+/** How often a load waits for those calls before it gives up on an event. */
+const ROUNDS_MAX = 10_000;
 
 /** The size of the records that the loads request. */
 const SMALL_BYTES = 16_000;
@@ -183,6 +185,11 @@ const LOADS: readonly Load[] = [
         await load.begin(1_500, CONSUME, consumeRequest(LARGE_OFFSET), others);
         return load.socket;
       });
+      // The peak comes after the server has closed one of them, when the other takes over its memory.
+      for (let round = 0; unread.some(({ destroyed }) => !destroyed); round++) {
+        assert.ok(round < ROUNDS_MAX, "the server closes connections that do not read");
+        await others();
+      }
       assert.ok(
         idle.every(({ destroyed }) => !destroyed),
         "idle streams continue",

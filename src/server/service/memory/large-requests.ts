@@ -11,7 +11,7 @@ export function isLargeRequest(bytes: number): boolean {
 
 /** Lets gRPC free a large response as soon as it has copied it. No other reader may have the same buffer. */
 export function handOverLarge(response: Buffer): Buffer {
-  return isLargeRequest(response.length) ? handOver(response) : response;
+  return response.length >= limits.responseBytesMin ? handOver(response) : response;
 }
 
 /** The permission to receive, load or send one large message. */
