@@ -4,8 +4,8 @@ import type { JobStreamName } from "#api/codecs";
 import { DEFAULT_TOPIC } from "#base";
 import type { Observer, ProglogError } from "#base";
 import { mapMethods, METHODS } from "#api/methods";
-import type { ControlMethodName } from "#api/methods";
-import { callMethod } from "#server/service";
+import type { ControlMethodName, ControlResponse } from "#api/methods";
+import { callMethod, handOverLarge, isQuery } from "#server/service";
 import type { MethodHost } from "#server/service";
 import { CallStream, held, scopeOf } from "./call-stream.ts";
 import type { RequestScope } from "./call-stream.ts";
@@ -71,13 +71,19 @@ export class ClusterService {
     if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
     const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
     const { call, signal } = scope;
-    const access = openCallOf(call)?.access;
+    const open = openCallOf(call);
+    const sender = senderOf(call);
     const request = decodeRequest(bytes);
-    const result = await callMethod(this.#host, name, request, access, signal(), senderOf(call));
-    const response = encodeResponse(result);
-    if (METHODS[name].returnsRecords) {
-      clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);
-    }
-    return held(scope, response);
+    const ask = (): Promise<ControlResponse<Name>> =>
+      callMethod(this.#host, name, request, open?.access, signal(), sender);
+    const respond = (result: ControlResponse<Name>): Buffer => {
+      const response = encodeResponse(result);
+      if (METHODS[name].returnsRecords) {
+        clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);
+      }
+      return held(scope, handOverLarge(response));
+    };
+    if (open === undefined || !isQuery(name, request)) return respond(await ask());
+    return open.connection.responseSlots.query({ signal, sender }, ask, respond);
   }
 }

@@ -239,6 +239,15 @@ export class HttpExchange {
     else response.end(text);
   }
 
+  /** Responds to a request that changes nothing, once there is memory for the response. `read` may run twice. */
+  query<Result>(read: () => Promise<Result>, respond: (result: Result) => void): Promise<void> {
+    const caller = { signal: () => this.signal, sender: this.sender };
+    return this.open.responseSlots.query(caller, read, (result) => {
+      this.throwIfRevoked();
+      respond(result);
+    });
+  }
+
   /** Sends a response without a body. */
   empty(status: number, headers?: Headers): void {
     this.response.writeHead(status, this.#completed({}, headers));

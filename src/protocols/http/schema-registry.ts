@@ -28,13 +28,12 @@ export async function handleRegistryRequest(
   const body = hasBody ? (await exchange.readBody("BATCH_TOO_LARGE")).toString() : "";
   exchange.proposed = true;
   const target = search === "" ? path : `${path}?${search}`;
-  const response = await registry.call(
-    { method, path: target, body },
-    access,
-    signal,
-    exchange.sender,
-  );
-  exchange.respond(response.status, CONTENT_TYPE, response.body);
+  const ask = (): ReturnType<RegistryControl["call"]> =>
+    registry.call({ method, path: target, body }, access, signal, exchange.sender);
+  const respond = (response: { readonly status: number; readonly body: string }): void =>
+    exchange.respond(response.status, CONTENT_TYPE, response.body);
+  if (method === "GET") await exchange.query(ask, respond);
+  else respond(await ask());
 }
 
 /** Converts a server error to the format that registry clients expect, such as error code 40301 for status 403. */

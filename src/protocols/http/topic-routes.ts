@@ -54,8 +54,10 @@ const RETENTION_FIELDS: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfi
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
-  const page = await listTopics(context.topics, pageIn(exchange), exchange.access);
-  exchange.respond(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`);
+  await exchange.query(
+    () => listTopics(context.topics, pageIn(exchange), exchange.access),
+    (page) => exchange.respond(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`),
+  );
 }
 
 function pageIn({ search }: HttpExchange): ListTopicsRequest {

@@ -82,7 +82,13 @@ export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { epochEnd, type EpochLookup, logStart, UNKNOWN_EPOCH } from "./leader-epochs.ts";
 export { workCallerOf } from "./consumer-control.ts";
-export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
+export {
+  callMethod,
+  isQuery,
+  type ClusterControl,
+  type Handlers,
+  type MethodHost,
+} from "./methods.ts";
 export { compileNamePattern, type NamePattern } from "./name-pattern.ts";
 export { type ShortSteps, shortSteps } from "./short-steps.ts";
 export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";

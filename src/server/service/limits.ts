@@ -42,6 +42,10 @@ export const responsesForcedPerCheck = 8;
 export const responseBytesPerTurn: number = 8 * MiB;
 /** When memory is low, the server sends workers only one large response per this interval, and rejects the rest. */
 export const workResponsePatienceMs = 1_000;
+/** The response to a query never waits for memory if it is at most this large, which is less than its call costs. */
+export const queryBytesSmall: number = 2 * KiB;
+/** When memory is low, one large response to a query is built per this interval, and the others wait. */
+export const responsePatienceMs = 1_000;
 /** After a permission is revoked, a stream whose client is not reading is closed after this delay. */
 export const revokedLingerMs = 500;
 /** The interval and the timeout of pings on gRPC connections without traffic. */

@@ -89,6 +89,12 @@ export async function callMethod<Name extends ControlMethodName>(
   return response as ControlResponse<Name>;
 }
 
+/** Whether a call changes nothing, so that `ResponseSlots.query` may repeat it. */
+export function isQuery(name: ControlMethodName, request: object): boolean {
+  if (name !== "CallSchemaRegistry") return !METHODS[name].changes;
+  return (request as ControlRequest<typeof name>).method === "GET";
+}
+
 /** In methods that take no topic, the `log` field refers to the whole log, so it must be empty or `default`. */
 function checkLogName(name: string): void {
   if (name === "" || name === DEFAULT_TOPIC) return;

@@ -1,5 +1,5 @@
-import { heldEntries, Shares, UsageBySubject } from "#base";
-import type { Clock, Sender } from "#base";
+import { heldEntries, Semaphore, Shares, sleep, systemClock, UsageBySubject } from "#base";
+import type { Clock, Sender, Sharer } from "#base";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -30,7 +30,7 @@ export interface MeterOptions {
    * Defaults to zero.
    */
   readonly held?: typeof heldEntries;
-  /** Expires the turns of `largeRequests`. Defaults to the system clock. */
+  /** Times the waits for memory, and the turns of `largeRequests`. Defaults to the system clock. */
   readonly clock?: Clock;
 }
 
@@ -60,9 +60,12 @@ export class Meter {
   readonly #accounts = new Set<Account>();
   /** How often `change` has been called. This serves as the logical clock for `Account.movedAt`. */
   #changes = 0;
+  readonly #clock: Clock;
+  readonly #waitsForMemory = new Semaphore(1);
 
   constructor({ bytesMax, callsBytesMax, held = { bytes: 0 }, clock }: MeterOptions = {}) {
     this.#held = held;
+    this.#clock = clock ?? systemClock;
     this.bytesMax = bytesMax ?? memoryPlan().requestBytes;
     this.callsBytesMax = callsBytesMax ?? memoryPlan().callBytes;
     this.loginBodies = new LoginBodies(LOGIN_BODIES_FRACTION * this.bytesMax);
@@ -123,6 +126,21 @@ export class Meter {
     } finally {
       account.close();
     }
+  }
+
+  /**
+   * Calls `take` once `bytes` are free. Clients take turns. The first in line waits for at most `responsePatienceMs`,
+   * because stalled connections could keep memory use just below the limit forever. Exceeding it closes them.
+   */
+  whenFree(bytes: number, sender: Sharer, signal: AbortSignal, take: () => void): Promise<void> {
+    return this.#waitsForMemory.run(async () => {
+      const untilMs = this.#clock.monotonic() + limits.responsePatienceMs;
+      while (this.free < bytes && this.#clock.monotonic() < untilMs && !signal.aborted) {
+        await sleep(this.#clock, limits.largeBatchCheckMs);
+      }
+      signal.throwIfAborted();
+      take();
+    }, sender);
   }
 
   /** Removes the account of a closed connection. */

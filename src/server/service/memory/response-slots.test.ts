@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Clock } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ResponseSlots } from "./response-slots.ts";
@@ -103,4 +104,91 @@ test("a closed connection gets none of the answers that wait", async () => {
   connection.account.close();
   await nextTurn();
   assert.equal(state.produced, produced);
+});
+
+/** Queries for results of a given size, whose responses are not sent until the test releases them. */
+function queriesOf({ account, slots }: Connection, signal = new AbortController().signal) {
+  const counts = { reads: 0, responses: 0 };
+  const ask = (bytes: number): Promise<void> =>
+    slots.query(
+      { signal: () => signal, sender: "" },
+      () => {
+        counts.reads += 1;
+        return Promise.resolve({ jobs: [{ value: new Uint8Array(bytes) }] });
+      },
+      () => {
+        counts.responses += 1;
+        account.holdResponse(bytes);
+      },
+    );
+  return { counts, ask };
+}
+
+/** A meter whose time passes only in `advance`. */
+function meterWithClock(bytesMax: number) {
+  const timers = new Set<() => void>();
+  let nowMs = 0;
+  const after: Clock["after"] = (_ms, callback) => {
+    timers.add(callback);
+    return () => void timers.delete(callback);
+  };
+  const advance = async (ms: number): Promise<void> => {
+    await nextTurn();
+    nowMs += ms;
+    for (const callback of [...timers]) if (timers.delete(callback)) callback();
+    await nextTurn();
+  };
+  const clock = { after, monotonic: () => nowMs } as Clock;
+  return { meter: new Meter({ bytesMax, clock }), advance };
+}
+
+test("on a full connection, a small query is answered, and a large one is read again later", async () => {
+  const connection = open();
+  const { counts, ask } = queriesOf(connection);
+  await ask(MIB);
+  assert.deepEqual(counts, { reads: 1, responses: 1 });
+  await fill(connection);
+  const large = ask(MIB);
+  await ask(100);
+  await nextTurn();
+  assert.deepEqual(counts, { reads: 3, responses: 2 });
+  connection.account.holdResponse(-connection.account.unread);
+  await large;
+  assert.deepEqual(counts, { reads: 4, responses: 3 });
+  assert.equal(connection.account.held, MIB);
+});
+
+test("queries of many connections wait for the memory that they share", async () => {
+  const { meter, advance } = meterWithClock(8 * MIB);
+  const connections = Array.from({ length: 20 }, () => open(meter));
+  const answers = connections.map((connection) => queriesOf(connection).ask(MIB));
+  const answered: number[] = [];
+  for (let round = 0; round < 4; round++) {
+    await advance(limits.largeBatchCheckMs);
+    const unread = connections.filter(({ account }) => account.unread > 0);
+    answered.push(unread.length);
+    for (const { account } of unread) account.holdResponse(-MIB);
+  }
+  await Promise.all(answers);
+  assert.deepEqual(answered, [6, 6, 6, 2]);
+});
+
+test("a query outlasts a stalled connection, and one that ends stops waiting", async () => {
+  const { meter, advance } = meterWithClock(8 * MIB);
+  const stalled = meter.open(() => undefined);
+  stalled.holdResponse(7.5 * MIB);
+  const call = new AbortController();
+  const ended = assert.rejects(queriesOf(open(meter), call.signal).ask(MIB), {
+    name: "AbortError",
+  });
+  const { counts, ask } = queriesOf(open(meter));
+  const answer = ask(MIB);
+  await advance(1);
+  call.abort();
+  await advance(1);
+  await ended;
+  assert.deepEqual([counts.responses, stalled.isClosed], [0, false]);
+  await advance(limits.responsePatienceMs);
+  await answer;
+  assert.ok(stalled.isClosed);
 });

@@ -1,8 +1,12 @@
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { onAbort } from "#base";
+import type { Sharer } from "#base";
 import { Linked, LinkedList } from "../linked-list.ts";
 import type { Account } from "./meter.ts";
+
+/** A response can be larger than its content, because JSON has field names and base64. */
+const ENCODING_FACTOR = 2;
 
 /**
  * Delays building a connection's responses until there is memory for them. A server builds responses faster than a
@@ -62,6 +66,46 @@ export class ResponseSlots {
     } finally {
       this.release();
     }
+  }
+
+  /**
+   * Responds to a call that changes nothing, and whose response size is unknown until `read` has run. `respond` must
+   * charge the response to the memory account.
+   *
+   * A result for which there is no memory is dropped, and read again when there is. Waiting with the result would keep
+   * its records in memory. Reading in a slot from the start would let slow queries delay all other responses.
+   */
+  async query<Result, T>(
+    { signal, sender }: { readonly signal: () => AbortSignal; readonly sender: Sharer },
+    read: () => Promise<Result>,
+    respond: (result: Result) => T,
+  ): Promise<T> {
+    const account = this.#account;
+    let bytes = 0;
+    // A callback, because a local variable would keep the result in memory during the wait.
+    const first = await read().then((result) => {
+      bytes = contentBytes(result);
+      if (bytes <= limits.queryBytesSmall) return { response: respond(result) };
+      if (ENCODING_FACTOR * bytes > account.meter.free || !this.reserve()) return undefined;
+      try {
+        return { response: respond(result) };
+      } finally {
+        this.release();
+      }
+    });
+    if (first !== undefined) return first.response;
+    return this.run(signal, async () => {
+      const take = (): void => account.hold(bytes);
+      await account.meter.whenFree(ENCODING_FACTOR * bytes, sender, signal(), take);
+      let result: Result;
+      try {
+        result = await read();
+      } finally {
+        account.hold(-bytes);
+      }
+      // No await since the release, or the next query would take the memory that this response needs.
+      return respond(result);
+    });
   }
 
   /**
@@ -129,6 +173,15 @@ export class ResponseSlots {
     this.#reservedCount += 1;
     waiter.onReserved();
   }
+}
+
+/** Estimates the size of a message without encoding it. */
+function contentBytes(value: unknown): number {
+  if (typeof value === "string" || value instanceof Uint8Array) return value.length;
+  if (typeof value !== "object" || value === null) return 8;
+  let bytes = 8;
+  for (const field of Object.values(value)) bytes += contentBytes(field);
+  return bytes;
 }
 
 class Waiter extends Linked {
