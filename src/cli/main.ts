@@ -17,7 +17,10 @@
  * The command line has no logic of its own: programs can do the same with the client, the agent and the log.
  */
 import { takeProcess } from "./process-host.ts";
+import { restartForAllocator } from "./restart.ts";
 
+// An application that imports this file keeps its process.
+if ((import.meta as ImportMeta & { readonly main?: boolean }).main === true) restartForAllocator();
 const host = takeProcess();
 // Load the program only after `takeProcess` has installed the signal handlers. Otherwise, a SIGHUP during loading would
 // kill the server, even under `nohup`.

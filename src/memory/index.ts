@@ -4,6 +4,8 @@
  * Start with `memory-plan.ts`, which defines the budgets. The other files detect the memory limit, and keep V8's heap
  * within its budget.
  */
+export { DEFAULT_ALLOCATOR_BYTES_MIN, FIXED_THRESHOLD_ENV, keepsFreedMemory } from "./allocator.ts";
+export { containerLimitBytes } from "./cgroup.ts";
 export { boundGarbage, collectBefore, Collector } from "./garbage.ts";
 export { letHeapGrow } from "./heap-growth.ts";
 export { nodeFlags, nodeMemoryBytes } from "./heap-size.ts";

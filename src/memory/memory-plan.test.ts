@@ -51,3 +51,21 @@ test("connections follow the real limit, even if other programs share it", () =>
     );
   }
 });
+
+test("below 512 MiB, the plan leaves room for the memory that the allocator keeps", () => {
+  const keepingAt = (limitMiB: number) =>
+    planMemory({
+      limitBytes: limitMiB * MiB,
+      heapBytes: Infinity,
+      isDedicated: true,
+      keepsFreedMemory: true,
+    });
+  for (let limitMiB = 64; limitMiB < 512; limitMiB += 16) {
+    const plan = keepingAt(limitMiB);
+    assert.ok(plan.threadStepBytes < planFor(limitMiB).threadStepBytes);
+    assert.ok(plan.criticalBytes < planFor(limitMiB).criticalBytes);
+    assert.ok(plan.criticalBytes > plan.pressureBytes);
+    for (const name of NAMES) assert.ok(plan[name] > 0, `${name} at ${limitMiB}`);
+  }
+  assert.deepEqual(keepingAt(512), planFor(512));
+});

@@ -6,6 +6,8 @@
  * tables are in the `limits.ts` files, because all servers of a cluster must agree on them. A single entry may
  * therefore exceed any size below.
  */
+import { DEFAULT_ALLOCATOR_BYTES_MIN } from "./allocator.ts";
+
 const MiB = 2 ** 20;
 
 /**
@@ -42,6 +44,8 @@ const OWN_MIB = {
   raftLargeBytes: [8, 32, 64, 256],
   /** The cache of older Raft entries that the leader has read for lagging followers. */
   catchUpBytes: [4, 16, 40, 40],
+  /** The largest part of a segment that a background thread rewrites or verifies in one step. */
+  threadStepBytes: [4, 8, 8, 8],
   /** The indexes of sealed segments. */
   indexCacheBytes: [6, 24, 64, 256],
   /** The cache of index lookups that locate a partition's entries in cold (archive-only) segments. */
@@ -179,6 +183,12 @@ const CALLS_OF_HEAP = 0.4;
 const HEAP_OF_LIMIT = 0.6;
 const PRESSURE_OF_LIMIT = 0.5;
 const CRITICAL_OF_LIMIT = 0.8;
+/**
+ * An allocator that keeps freed memory (see `allocator.ts`) holds the peak of each thread forever, so the peaks add up
+ * even if they come at different times. At the minimum limit, the large buffers of background threads are therefore
+ * smaller by the first fraction, and `CRITICAL_OF_LIMIT` is lower by the second. The reductions fade as the limit rises.
+ */
+const KEPT_MEMORY = { ofThreadBuffers: 0.5, ofLimit: 0.15 };
 /** The size of Node 20's young generation. The heap fractions above were measured with this size. */
 export const MEASURED_YOUNG_BYTES: number = 48 * MiB;
 
@@ -191,6 +201,8 @@ export interface AvailableMemory {
    * machine, or with an application that embeds it.
    */
   readonly isDedicated: boolean;
+  /** Whether the allocator keeps freed buffers instead of returning them to the system. See `allocator.ts`. */
+  readonly keepsFreedMemory?: boolean;
 }
 
 type Columns<Table> = { readonly [Name in keyof Table]: number };
@@ -222,7 +234,27 @@ export interface MemoryPlan extends Columns<
   readonly callBytes: number;
 }
 
-export function planMemory({ limitBytes, heapBytes, isDedicated }: AvailableMemory): MemoryPlan {
+export function planMemory(available: AvailableMemory): MemoryPlan {
+  const plan = fullPlan(available);
+  const { limitBytes, keepsFreedMemory = false } = available;
+  if (!keepsFreedMemory || limitBytes >= DEFAULT_ALLOCATOR_BYTES_MIN) return plan;
+  const weight = Math.min(
+    1,
+    (DEFAULT_ALLOCATOR_BYTES_MIN - limitBytes) /
+      (DEFAULT_ALLOCATOR_BYTES_MIN - MEMORY_LIMIT_BYTES_MIN),
+  );
+  const reduced = (bytes: number): number =>
+    MiB * Math.floor((bytes / MiB) * (1 - weight * KEPT_MEMORY.ofThreadBuffers));
+  return {
+    ...plan,
+    threadStepBytes: reduced(plan.threadStepBytes),
+    sortedChunkBytes: reduced(plan.sortedChunkBytes),
+    poolThreadGarbageBytes: reduced(plan.poolThreadGarbageBytes),
+    criticalBytes: plan.criticalBytes - weight * KEPT_MEMORY.ofLimit * limitBytes,
+  };
+}
+
+function fullPlan({ limitBytes, heapBytes, isDedicated }: AvailableMemory): MemoryPlan {
   const columnMiB = Math.min(limitBytes / MiB, isDedicated ? Infinity : SHARED_LIMIT_MIB);
   const oldSpaceBytes = Math.floor(HEAP_OF_LIMIT * limitBytes);
   const usableHeapBytes = Math.min(heapBytes, oldSpaceBytes + MEASURED_YOUNG_BYTES);

@@ -12,8 +12,6 @@ import type { MemoryPlan } from "./memory-plan.ts";
  * recommendation for Node.
  */
 const TOLERATED_HEAP_FRACTION = 0.75;
-/** Below this limit, the budgets leave no room for the freed memory that glibc's allocator keeps. */
-const DEFAULT_ALLOCATOR_BYTES_MIN = 512 * 2 ** 20;
 /** The `setEnvironmentData` key through which worker threads receive the memory plan. */
 const PLAN_KEY = "proglog.memoryPlan";
 
@@ -28,6 +26,7 @@ export function memoryPlan(): MemoryPlan {
     limitBytes: Math.min(settingBytes, containerBytes, totalmem()),
     heapBytes: usableHeapBytes(),
     isDedicated: settingBytes < Infinity || (ownsProcess && containerBytes < totalmem()),
+    keepsFreedMemory: keepsFreedMemory(),
   });
   setEnvironmentData(PLAN_KEY, plan);
   return plan;
@@ -68,11 +67,6 @@ export function memoryProblems(): string[] {
   if (limitBytes < MEMORY_LIMIT_BYTES_MIN) {
     problems.push(
       `the memory limit is ${limit}, so the server may run out of memory under load: raise memory-limit or the container's limit to at least ${inMiB(MEMORY_LIMIT_BYTES_MIN)} MiB`,
-    );
-  }
-  if (limitBytes < DEFAULT_ALLOCATOR_BYTES_MIN && keepsFreedMemory()) {
-    problems.push(
-      `glibc's allocator keeps freed memory, so a busy server can exceed its memory limit of ${limit}: start it with the variable MALLOC_MMAP_THRESHOLD_=131072, preload jemalloc, or raise the limit to ${inMiB(DEFAULT_ALLOCATOR_BYTES_MIN)} MiB`,
     );
   }
   if (settingBytes < Infinity && settingBytes > limitBytes) {

@@ -8,7 +8,6 @@ import { decodeBatch } from "../../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../../src/clients/browser/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { Client, Topic } from "../../../src/clients/node/index.ts";
-import { keepsFreedMemory } from "../../../src/memory/allocator.ts";
 import { FETCH } from "../../../src/protocols/kafka/messages/index.ts";
 import { sortedPacksIn } from "../../fixtures/level-7.ts";
 import { packed } from "../../support/compressed.ts";
@@ -60,12 +59,7 @@ test("20 readers of the archive and a producer fit into 256 MiB, without any fla
   assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
   assert.equal(await metric(address, "memory_limit_bytes"), 256 * MiB);
   assert.ok((await metric(address, "memory_used_bytes")) > 30 * MiB);
-  // This load fits even with glibc's default allocator, of which the server warns.
-  const warnings = server.stderr.match(/^.*(memory.misconfigured|thread.failed).*$/gm) ?? [];
-  assert.deepEqual(
-    warnings.map((line) => /glibc's allocator/.exec(line)?.[0] ?? line),
-    keepsFreedMemory() ? ["glibc's allocator"] : [],
-  );
+  assert.doesNotMatch(server.stderr, /memory.misconfigured|thread.failed/);
 });
 
 test("a record that is larger than every cache reaches a lagging follower and a worker", async (t) => {
@@ -109,6 +103,34 @@ test("eight clients append records of 15 MiB over gRPC and HTTP within 256 MiB",
   assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
   assert.equal((await client.topic("large").offsets()).next, 16);
   assert.doesNotMatch(server.stderr, /connection.cut/);
+});
+
+test("200 concurrent queries for large jobs fit into 256 MiB, and keep their connections", async (t) => {
+  await using server = new AgentProcess({ dataDir: makeFolder(t), flags: [LIMIT] });
+  const address = await server.ready;
+  const clients = range(20).map(() => connect(address, { timeoutMs: 120_000 }));
+  t.after(() => Promise.all(clients.map((client) => client.close())));
+  const queues = await Promise.all(clients.map((client) => client.queue<string>("reports")));
+  const [queue = assert.fail()] = queues;
+  const overHttp = await connectOverHttp(`http://${address}`).queue<string>("reports");
+  const data = randomBytes(675_000).toString("base64");
+  await queue.addAll(range(100).map((at) => ({ id: `job-${at}`, data })));
+  let peakMiB = 0;
+  using _sampling = setInterval(() => (peakMiB = Math.max(peakMiB, anonymousMiB(server))), 20);
+  const ways: Record<string, (at: number) => Promise<{ readonly data?: unknown } | undefined>> = {
+    "one connection": (at) => queue.get(`job-${at % 100}`),
+    "20 connections": (at) => (queues[at % 20] ?? queue).get(`job-${at % 100}`),
+    HTTP: (at) => overHttp.get(`job-${at % 100}`),
+    lists: async () => {
+      for await (const job of queue.list({ state: "waiting" })) return job;
+      return undefined;
+    },
+  };
+  for (const [name, ask] of Object.entries(ways)) {
+    await Promise.all(range(200).map(async (at) => assert.ok((await ask(at))?.data === data)));
+    assert.doesNotMatch(server.stderr, /connection.cut/, name);
+    assert.ok(peakMiB > 0 && peakMiB < 256, `${name}: ${peakMiB} MiB`);
+  }
 });
 
 const LARGE = { value: Buffer.alloc(15 * MiB, "x"), topics: 4, records: 2, clients: 8 };

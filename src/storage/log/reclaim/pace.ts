@@ -1,5 +1,6 @@
 import { sameThread } from "#base";
 import type { Clock, JobRunner } from "#base";
+import { memoryPlan } from "#memory";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -42,6 +43,7 @@ export class StepSizes {
     const bytes = Math.min(
       this.#bytesOf(this.#atRest) + 2 * appendedBytes,
       this.#bytesOf(this.#most),
+      memoryPlan().threadStepBytes,
     );
     return Math.max(limits.replacementStepBytes, Math.ceil(bytes));
   }

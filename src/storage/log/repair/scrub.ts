@@ -1,5 +1,6 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
 import type { JobRunner } from "#base";
+import { memoryPlan } from "#memory";
 import { durably } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -85,9 +86,9 @@ export class Scrub {
 
   get #stepMs(): number {
     const usualMs = this.#jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
-    // A step reads at most `threadStepMax.bytes`, so shorten the interval if that is needed to reach the configured
+    // A step reads at most `threadStepBytes`, so shorten the interval if that is needed to reach the configured
     // rate.
-    const fullStepMs = (1_000 * limits.threadStepMax.bytes) / this.#options.scrubBytesPerSecond;
+    const fullStepMs = (1_000 * memoryPlan().threadStepBytes) / this.#options.scrubBytesPerSecond;
     return Math.min(usualMs, fullStepMs);
   }
 
@@ -198,13 +199,13 @@ export class Scrub {
   async #scan({ segment, position, cursor }: Progress, bytesMax: number): Promise<ScanResult> {
     const chunks = (this.#chunks ??= new Chunks(this.#jobs));
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
-    const stepBytes = Math.min(bytesMax, limits.threadStepMax.bytes);
+    const stepBytes = Math.min(bytesMax, memoryPlan().threadStepBytes);
     await segment.withFile((file) => chunks.load(file, start, stepBytes));
     const { bytes, result } = await chunks
       .run(verifyChunk, (chunk) => ({ bytes: chunk, start }))
       .catch((error: unknown) => this.#afterThreadEnd(error));
     // Release the buffer of a large entry, or it would stay allocated for the whole round, which can take days.
-    if (bytes.length > limits.threadStepMax.bytes) this.#chunks = undefined;
+    if (bytes.length > memoryPlan().threadStepBytes) this.#chunks = undefined;
     const lacksEnd = result?.isDone === true && result.cursor.index < segment.end.index;
     if (result !== undefined && !lacksEnd) return result;
     const { signal } = this.#loop;
