@@ -1,4 +1,4 @@
-/** Servers with the smallest memory limit. `npm run bench -- --rows memory-256` has a longer and wider load. */
+/** Servers with the smallest memory limit. `npm run prove -- queue-soak` has a longer load. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
