@@ -111,8 +111,8 @@ export interface CreateTopicOptions extends ChangeTopicOptions {
    */
   readonly priorities?: boolean | undefined;
   /**
-   * If the topic exists, leaves it unchanged and returns `created: false`. Warns once if a requested setting or the
-   * partition count differs.
+   * If the topic exists, leaves it unchanged and returns `created: false`. Throws `TOPIC_EXISTS` if its retention is
+   * stricter than requested, and warns once of any other difference.
    * @defaultValue `false`
    */
   readonly ifMissing?: boolean | undefined;
