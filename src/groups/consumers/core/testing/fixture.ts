@@ -1,6 +1,6 @@
 /** A test fixture that runs one consumer group in memory. Arrays stand in for the partitions and the state topic. */
 import assert from "node:assert/strict";
-import { FEATURE_LEVEL_MAX, JOB_ID_HEADER } from "#base";
+import { JOB_ID_HEADER } from "#base";
 import type { ConsumerOrder, WorkOutcome } from "#base";
 import { replay } from "../codec.ts";
 import { Dispatcher } from "../dispatcher.ts";
@@ -83,7 +83,6 @@ export class Fixture {
   nowMs = 1_000;
   /** If set, the wall clock is manual, and shows this time. */
   manualMs: number | undefined;
-  featureLevel: number = FEATURE_LEVEL_MAX;
   /** If set, the topic has priorities, and this has the original partition of each dead letter. */
   origins: number[] | undefined;
   laneLimits: LaneLimits | undefined;
@@ -108,15 +107,9 @@ export class Fixture {
     this.partitions[partition] ?? this.letters;
 
   begin(): void {
-    const { nowMs, manualMs, featureLevel } = this;
+    const { nowMs, manualMs } = this;
     const manual = { isManual: manualMs !== undefined, skippedMs: manualMs };
-    this.core.begin({
-      nowMs,
-      wallMs: manualMs ?? nowMs,
-      offset: this.log.length,
-      featureLevel,
-      ...manual,
-    });
+    this.core.begin({ nowMs, wallMs: manualMs ?? nowMs, offset: this.log.length, ...manual });
   }
 
   commit(): StateEntry {
