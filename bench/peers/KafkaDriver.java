@@ -5,14 +5,12 @@ import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicLong;
@@ -21,7 +19,6 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
-import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.Callback;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -42,8 +39,6 @@ public final class KafkaDriver {
   private static final int KIB_BATCH_BYTES = 131_072;
   /** The pause between two records of the permanent topic. */
   private static final long KEPT_PAUSE_NANOS = 100_000_000L;
-  /** Commits of offsets before the consumer waits; the default of max.poll.records. */
-  private static final int COMMITS_AHEAD = 500;
   private static final Duration SILENT_MAX = Duration.ofSeconds(30);
   private static final long START_NANOS_MAX = 60_000_000_000L;
   private static final long CONNECT_PAUSE_MS = 2;
@@ -91,18 +86,10 @@ public final class KafkaDriver {
         return fill(address, topic, Integer.parseInt(words[3]));
       case "flood":
         return flood(address, topic, words[3], Integer.parseInt(words[4]), Integer.parseInt(words[5]));
-      case "commit":
-        return commit(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "committed":
         return committed(address, topic, Integer.parseInt(words[3]));
-      case "offsets":
-        return offsets(address, topic, Integer.parseInt(words[3]));
       case "produce":
-        return produce(address, topic, POOL, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
-      case "repeat":
-        byte[][] same = new byte[VALUES][];
-        Arrays.fill(same, Base64.getDecoder().decode(words[4]));
-        return produce(address, topic, same, 0, Integer.parseInt(words[3]));
+        return produce(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "read":
         return read(address, topic, Integer.parseInt(words[3]), null);
       case "check":
@@ -128,8 +115,7 @@ public final class KafkaDriver {
   }
 
   /** Appends values in the order of their numbers. Returns the seconds until all are acknowledged. */
-  private static String produce(String address, String topic, byte[][] values, int from, int to)
-      throws Exception {
+  private static String produce(String address, String topic, int from, int to) throws Exception {
     KafkaProducer<byte[], byte[]> producer =
         producers.computeIfAbsent(address, KafkaDriver::producerOf);
     // Creates the topic if it does not exist.
@@ -137,7 +123,7 @@ public final class KafkaDriver {
     AtomicReference<Exception> failure = new AtomicReference<>();
     long start = System.nanoTime();
     for (int n = from; n < to; n++) {
-      ProducerRecord<byte[], byte[]> record = new ProducerRecord<>(topic, values[n % VALUES]);
+      ProducerRecord<byte[], byte[]> record = new ProducerRecord<>(topic, POOL[n % VALUES]);
       producer.send(record, (metadata, error) -> {
         if (error != null) failure.set(error);
       });
@@ -201,67 +187,6 @@ public final class KafkaDriver {
       if (failure != null) throw failure;
       return count.get();
     }
-  }
-
-  /** Commits one offset after another for this time, without waiting for each. Returns the commits per second. */
-  private static String offsets(String address, String topic, int forMs) throws Exception {
-    Map<String, Object> settings = Map.of(
-        "bootstrap.servers", address,
-        "group.id", topic,
-        "enable.auto.commit", false,
-        "key.deserializer", ByteArrayDeserializer.class,
-        "value.deserializer", ByteArrayDeserializer.class);
-    try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings)) {
-      TopicPartition partition = new TopicPartition(topic, 0);
-      consumer.assign(List.of(partition));
-      consumer.commitSync(Map.of(partition, new OffsetAndMetadata(0)));
-      AtomicReference<Exception> failure = new AtomicReference<>();
-      long offset = 0;
-      long start = System.nanoTime();
-      while (System.nanoTime() - start < forMs * 1_000_000L) {
-        for (int n = 1; n < COMMITS_AHEAD; n++) {
-          consumer.commitAsync(Map.of(partition, new OffsetAndMetadata(++offset)), (offsets, error) -> {
-            if (error != null) failure.set(error);
-          });
-        }
-        consumer.commitSync(Map.of(partition, new OffsetAndMetadata(++offset)));
-      }
-      double seconds = (System.nanoTime() - start) / 1e9;
-      if (failure.get() != null) throw failure.get();
-      long stored = consumer.committed(consumer.assignment()).get(partition).offset();
-      if (stored != offset) throw new IllegalStateException("offset " + stored + ", not " + offset);
-      return Double.toString(offset / seconds);
-    }
-  }
-
-  /** Returns the number of commits, and the seconds until all producers have stopped. */
-  private static String commit(String address, String topic, int count, int forMs) throws Exception {
-    List<KafkaProducer<byte[], byte[]>> all = new ArrayList<>();
-    for (int at = 0; at < count; at++) {
-      String id = topic + "-" + at;
-      all.add(producers.computeIfAbsent(address + " " + id, key -> transactionalOf(address, id)));
-    }
-    int partitions = all.get(0).partitionsFor(topic).size();
-    long start = System.nanoTime();
-    List<Callable<Integer>> loops = new ArrayList<>();
-    for (var producer : all) {
-      loops.add(() -> {
-        int commits = 0;
-        for (; System.nanoTime() - start < forMs * 1_000_000L; commits++) {
-          producer.beginTransaction();
-          for (int partition = 0; partition < partitions; partition++) {
-            producer.send(new ProducerRecord<>(topic, partition, null, POOL[commits % VALUES]));
-          }
-          // Otherwise the client's sender thread can miss the records, and send the commit before them.
-          producer.flush();
-          producer.commitTransaction();
-        }
-        return commits;
-      });
-    }
-    int commits = 0;
-    for (var loop : threads.invokeAll(loops)) commits += loop.get();
-    return commits + " " + (System.nanoTime() - start) / 1e9;
   }
 
   /** Fails unless each partition has `count` committed records. */
@@ -425,16 +350,6 @@ public final class KafkaDriver {
         "ssl.keystore.type", "PEM",
         "ssl.keystore.location", folder + "/client.pem"));
     return settings;
-  }
-
-  private static KafkaProducer<byte[], byte[]> transactionalOf(String address, String id) {
-    KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(Map.of(
-        "bootstrap.servers", address,
-        "transactional.id", id,
-        "key.serializer", ByteArraySerializer.class,
-        "value.serializer", ByteArraySerializer.class));
-    producer.initTransactions();
-    return producer;
   }
 
   /** A value as `kafka-kcat.ts` sends it. */

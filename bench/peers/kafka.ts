@@ -164,26 +164,6 @@ export class KafkaDriver implements AsyncDisposable {
     return { perSecond, count, keptCount };
   }
 
-  /**
-   * Each producer commits one transaction after another for this time, with a record in each partition
-   * of the topic. Returns the number of commits, and the seconds until the last one was acknowledged.
-   */
-  async commit(
-    address: string,
-    topic: string,
-    producers: number,
-    forMs: number,
-  ): Promise<{ readonly commits: number; readonly seconds: number }> {
-    const answer = await this.#program.call("commit", address, topic, producers, forMs);
-    const [commits = NaN, seconds = NaN] = answer.split(" ").map(Number);
-    return { commits, seconds };
-  }
-
-  /** One consumer commits offsets for this time, without waiting for each. Returns the commits per second. */
-  async commitOffsets(address: string, topic: string, forMs: number): Promise<number> {
-    return Number(await this.#program.call("offsets", address, topic, forMs));
-  }
-
   /** Checks that each partition of the topic has exactly this number of committed records. */
   async checkCommitted(address: string, topic: string, count: number): Promise<void> {
     await this.#program.call("committed", address, topic, count);
@@ -192,14 +172,6 @@ export class KafkaDriver implements AsyncDisposable {
   /** Appends the values from `from` to `to`. Returns the records per second. */
   async produce(address: string, topic: string, from: number, to: number): Promise<number> {
     return (to - from) / Number(await this.#program.call("produce", address, topic, from, to));
-  }
-
-  /** Appends one value many times. Returns the records per second. */
-  async repeat(address: string, topic: string, value: Buffer, count: number): Promise<number> {
-    return (
-      count /
-      Number(await this.#program.call("repeat", address, topic, count, value.toString("base64")))
-    );
   }
 
   /** Reads all partitions from their start. Returns the records per second. */

@@ -1,11 +1,5 @@
-import { subscribe } from "node:diagnostics_channel";
-import type { Socket } from "node:net";
-import { argv, memoryUsage } from "node:process";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { argv } from "node:process";
 import type * as Agent from "../../src/agent/index.ts";
-import { LoopWatch } from "../support/loop-watch.ts";
-import { TurnWatch } from "../support/turn-watch.ts";
 import { cpuMicros } from "../support/usage.ts";
 import { answerParent } from "./answer-parent.ts";
 
@@ -17,25 +11,6 @@ const { letHeapGrow, startAgent } =
 
 letHeapGrow();
 
-const sockets = new Set<Socket>();
-let closedBytes = 0;
-for (const channel of ["net.client.socket", "net.server.socket"]) {
-  subscribe(channel, (message) => {
-    const { socket } = message as { readonly socket: Socket };
-    sockets.add(socket);
-    socket.once("close", () => {
-      sockets.delete(socket);
-      closedBytes += socket.bytesRead;
-    });
-  });
-}
-
-function heapBytes(): number {
-  setFlagsFromString("--expose-gc");
-  (runInNewContext("gc") as () => void)();
-  return memoryUsage().heapUsed;
-}
-
 /** A complete server like `proglog agent`, which also reports figures of its own process. */
 const given = JSON.parse(settings) as Partial<Agent.AgentConfig>;
 const agent = await startAgent(
@@ -43,8 +18,6 @@ const agent = await startAgent(
   // Log lines are formatted, but not written.
   { logs: { write: () => true } },
 );
-const loop = new LoopWatch();
-const turns = new TurnWatch();
 
 answerParent(
   {
@@ -54,11 +27,6 @@ answerParent(
     kafkaAddress: () => agent.kafkaAddress,
     gossipAddress: () => agent.gossipAddress,
     cpuMicros,
-    heapBytes,
-    receivedBytes: () => [...sockets].reduce((sum, { bytesRead }) => sum + bytesRead, closedBytes),
-    watchLoop: () => loop.start(),
-    loopDelay: () => loop.read(),
-    takeLongestTurnMs: () => turns.takeLongestMs(),
   },
   () => agent.close(),
 );

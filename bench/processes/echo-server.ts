@@ -8,7 +8,6 @@ import { LOG_METHODS } from "../../src/api/codecs/index.ts";
 import * as baseLimits from "../../src/base/limits.ts";
 import * as limits from "../../src/protocols/grpc/limits.ts";
 import { widenWindows } from "../../src/protocols/grpc/server.ts";
-import { LoopWatch } from "../support/loop-watch.ts";
 import { answerParent } from "./answer-parent.ts";
 
 /**
@@ -64,8 +63,6 @@ const http = createServer((request, response) => {
 });
 await new Promise<void>((resolve) => http.listen(0, "127.0.0.1", resolve));
 
-const loop = new LoopWatch();
-
 answerParent(
   {
     address: () => `127.0.0.1:${port}`,
@@ -73,8 +70,6 @@ answerParent(
     setHttpAnswer: (answer: string) => {
       httpAnswer = answer;
     },
-    watchLoop: () => loop.start(),
-    loopDelay: () => loop.read(),
   },
   () => {
     http.close();

@@ -7,8 +7,7 @@ import { callsPerSecond } from "../support/latencies.ts";
 import { cpuMicros } from "../support/usage.ts";
 import { answerParent } from "./answer-parent.ts";
 
-/** `beneath a queue` makes the same requests as `queue`, through a topic and a consumer. */
-export type JobCalls = "queue" | "beneath a queue" | "with ids" | "without ids";
+export type JobCalls = "with ids" | "without ids";
 
 interface Jobs {
   add(data: object): Promise<unknown>;
@@ -30,18 +29,7 @@ let jobs: Jobs;
 async function open(calls: JobCalls): Promise<Jobs> {
   const name = calls.replaceAll(" ", "-");
   const concurrency = CONCURRENCY;
-  if (calls === "queue") {
-    const queue = await client.queue(name, { group: GROUP });
-    return {
-      add: (data) => queue.add(data),
-      work: (handle) => queue.work((job) => handle(job.data), { concurrency, follow: false }).done,
-    };
-  }
-  const retention = { ms: 7 * 86_400_000, keepUnfinished: true };
-  await client.createTopic(
-    name,
-    calls === "beneath a queue" ? { priorities: true, retention } : {},
-  );
+  await client.createTopic(name);
   await client.createGroup(GROUP, { topic: name });
   const topic = client.topic(name);
   return {

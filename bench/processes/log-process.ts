@@ -23,22 +23,18 @@ async function open({ fsync }: { fsync: boolean }): Promise<{ ms: number; reside
 interface Filling {
   readonly bytes: number;
   readonly batchRecords: number;
-  /** The batches go to this many topics in turn; 0: to `default`. */
-  readonly topics?: number;
 }
 
 /** Appends until the log has grown by this number of bytes. A few batches share an fsync. */
-async function fill({ bytes, batchRecords, topics = 0 }: Filling) {
+async function fill({ bytes, batchRecords }: Filling) {
   const lanes = Math.max(4, Math.round(5_000 / batchRecords));
   const end = opened().engine.sizeBytes + bytes;
   let next = opened().nextOffset;
-  let batches = 0;
   const lane = async (): Promise<void> => {
     while (opened().engine.sizeBytes < end) {
       const values = Array.from({ length: batchRecords }, (_, n) => ({ value: valueOf(next + n) }));
       next += batchRecords;
-      const to = topics === 0 ? opened() : opened().topic(`topic-${batches++ % topics}`);
-      await to.append(values);
+      await opened().append(values);
     }
   };
   await Promise.all(Array.from({ length: lanes }, lane));

@@ -25,7 +25,6 @@ answerParent(
     fill: async ([name, backlog]: [string, Backlog]) => (await on(name)).fill(backlog),
     enqueueWithIds: async ([name, enqueue]: [string, Enqueue]) =>
       (await on(name)).enqueueWithIds(enqueue),
-    cancelWaiting: async ([name]: [string]) => (await on(name)).cancelWaiting(),
     drain: async ([name, drain]: [string, Drain]) => (await on(name)).drain(drain),
     warmUp: async ([name, seconds]: [string, number]) => (await on(name)).warmUp(seconds),
     stream: async ([name, stream]: [string, Stream]) => (await on(name)).stream(stream),

@@ -3,7 +3,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execPath } from "node:process";
 import { build, type Plugin } from "esbuild";
-import { JOBS_RELEASE, RELEASE, tarballOf } from "../support/release.ts";
+import { RELEASE_TARBALL } from "../support/release.ts";
 
 /** Sources that the rows import, and the entry points of the package that take their place. */
 const SHIPPED: Readonly<Record<string, string>> = {
@@ -33,12 +33,12 @@ export async function compile(root: string, into: string): Promise<void> {
       .filter((name) => !name.startsWith(".data-"))
       .map((name) => join(folder, name)),
   );
-  // Rows compile the programs in other languages themselves.
+  // Rows compile the Java programs themselves.
   for (const name of [
     "package.json",
     "proto",
-    ...[RELEASE, JOBS_RELEASE].map(tarballOf),
-    ...files.filter((each) => /\.(java|c)$/.test(each)),
+    RELEASE_TARBALL,
+    ...files.filter((each) => each.endsWith(".java")),
   ]) {
     cpSync(join(root, name), join(into, name), { recursive: true });
   }

@@ -15,10 +15,10 @@ export const USAGE: string = `Measures proglog against the limits of this machin
   npm run bench -- [options]
 
   --rows a,b        only these rows (see below)
-  --quick           less of everything: 3-4 minutes, for a first look
+  --quick           less of everything, for a first look
   --full            also what takes 10 GB of disk
   --check           compare every record with what was sent
-  --loop-time       of the rows background-*, only the event loop's time
+  --loop-time       of background-replay, only the event loop's time
   --json FILE       the table as JSON, too
   --proof           update these rows in docs/performance.md and bench/README.md
   --profile DIR     CPU profiles of every process that is measured

@@ -1,6 +1,7 @@
 import { join } from "node:path";
 import { SUBJECTS } from "../rows/index.ts";
 import type { Subject } from "../rows/index.ts";
+import { RELEASE } from "../support/release.ts";
 import type { RowResult } from "../support/result.ts";
 import { environmentLine } from "./environment.ts";
 import type { Environment } from "./environment.ts";
@@ -9,7 +10,7 @@ import { cellsOf, figureOf } from "./table.ts";
 import { USER_ROWS, USER_TABLES } from "./user-rows.ts";
 import type { UserRow } from "./user-rows.ts";
 
-const COLUMNS = ["row", "value", "limit", "ratio", "goal", "ok"] as const;
+const COLUMNS = ["row", "value", "limit", "ratio"] as const;
 const HEADING = "### ";
 
 export interface SubjectResult extends RowResult {
@@ -26,7 +27,8 @@ interface Measured {
 type Table = (readonly string[])[];
 
 /**
- * Writes the figures of `USER_ROWS` into `docs/performance.md`. All other figures go into `bench/README.md`.
+ * Writes the figures of `USER_ROWS` into `docs/performance.md`. All other figures go into `bench/README.md`,
+ * except for comparisons with the last release.
  * After a run of some rows only, the pages keep the others.
  */
 export async function writeProof(root: string, measured: Measured): Promise<void> {
@@ -40,7 +42,7 @@ export async function writeProof(root: string, measured: Measured): Promise<void
   await writePage(join(root, "bench", "README.md"), measured, SUBJECTS, (title, before) =>
     benchTable(
       before,
-      rows.filter(({ subject }) => subject === title),
+      rows.filter(({ subject, row }) => subject === title && !row.endsWith(`against ${RELEASE}`)),
     ),
   );
 }

@@ -42,15 +42,13 @@ export function noteLines(results: readonly RowResult[]): string[] {
   });
 }
 
-/** The text of all columns except the first. */
+/** The value, the limit and the ratio, as `bench/README.md` shows them. */
 export function cellsOf(result: RowResult): string[] {
-  const { value, unit, limit, ratio, goal } = result;
+  const { value, unit, limit, ratio } = result;
   return [
     figureOf(value, result.valueRange, unit),
     figureOf(limit, result.limitRange),
     ratio === null ? "-" : `${number(ratio)}x`,
-    goal,
-    verdict(result),
   ];
 }
 

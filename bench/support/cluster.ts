@@ -10,7 +10,6 @@ const PATIENCE_MS = 30_000;
 
 interface ClusterOptions {
   /** A command that runs Node. */
-  readonly wrapper?: readonly string[] | undefined;
   /** The `proglog/agent` of another version. */
   readonly agentUrl?: string | undefined;
   /** A client's certificate, if the servers require one. */
@@ -32,7 +31,7 @@ export class AgentCluster implements AsyncDisposable {
     directory: string,
     count = 3,
     more: Partial<AgentConfig> | ((at: number) => Partial<AgentConfig>) = {},
-    { wrapper, agentUrl, tls }: ClusterOptions = {},
+    { agentUrl, tls }: ClusterOptions = {},
   ): Promise<AgentCluster> {
     const servers: AgentServer[] = [];
     const cluster = new AgentCluster(servers, tls);
@@ -46,7 +45,7 @@ export class AgentCluster implements AsyncDisposable {
         const server = await AgentServer.start(
           join(directory, nodeName),
           settings,
-          wrapper,
+          undefined,
           agentUrl,
         );
         servers.push(server);
@@ -107,7 +106,7 @@ export class AgentCluster implements AsyncDisposable {
     try {
       for (;;) {
         const ends = await Promise.all(
-          clients.map(async (client) => (await client.offsets()).next),
+          clients.map(async (client) => (await client.offsets({ consistency: "stale" })).next),
         );
         if (ends.every((next) => next === ends[0])) return;
         if (performance.now() > end) {

@@ -74,16 +74,8 @@ function secondsOf(ticks: readonly string[]): number {
 
 /** The resident memory of a process in MB. */
 export function residentMB(pid: number): number {
-  return memoryMB(pid, /^VmRSS:\s+(\d+) kB$/m);
-}
-
-export function peakResidentMB(pid: number): number {
-  return memoryMB(pid, /^VmHWM:\s+(\d+) kB$/m);
-}
-
-function memoryMB(pid: number, line: RegExp): number {
   const status = readFileSync(`/proc/${pid}/status`, "latin1");
-  const kilobytes = line.exec(status)?.[1];
+  const kilobytes = /^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1];
   if (kilobytes === undefined) throw new Error(`process ${pid} has no memory`);
   return (Number(kilobytes) * 1024) / 1e6;
 }

@@ -8,7 +8,7 @@ export interface RowOptions {
   readonly full: boolean;
   /** Compare the content, order and number of all records with what was sent. */
   readonly check: boolean;
-  /** The rows of background work measure only the event loop's time. */
+  /** `background-replay` measures only the event loop's time. */
   readonly loopTime: boolean;
   /** The folder for CPU profiles of the row's processes. */
   readonly profileDirectory: string | undefined;

@@ -3,7 +3,6 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentConfig } from "../../src/agent/index.ts";
 import { Child } from "../processes/child.ts";
-import type { LoopDelay } from "./loop-watch.ts";
 import { filesOf } from "./page-cache.ts";
 import { residentMB } from "./processes.ts";
 
@@ -41,15 +40,6 @@ class ServerProcess implements AsyncDisposable {
   /** A complete server has this address only if it has a port for HTTP alone. */
   async httpAddress(): Promise<string> {
     return (await this.child.call("httpAddress")) as string;
-  }
-
-  /** Starts to measure the delay of the process's event loop. */
-  async watchLoop(): Promise<void> {
-    await this.child.call("watchLoop");
-  }
-
-  async loopDelay(): Promise<LoopDelay> {
-    return (await this.child.call("loopDelay")) as LoopDelay;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -118,32 +108,8 @@ export class AgentServer extends ServerProcess {
     return (await this.child.call("gossipAddress")) as string;
   }
 
-  /** See `TurnWatch`. */
-  async takeLongestTurnMs(): Promise<number> {
-    return (await this.child.call("takeLongestTurnMs")) as number;
-  }
-
   /** More exact than `cpuSeconds`, which counts ticks of 10 ms. */
   async cpuMicros(): Promise<number> {
     return (await this.child.call("cpuMicros")) as number;
-  }
-
-  /** After a full collection. */
-  async heapBytes(): Promise<number> {
-    return (await this.child.call("heapBytes")) as number;
-  }
-
-  /** Over all TCP connections so far. */
-  async receivedBytes(): Promise<number> {
-    return (await this.child.call("receivedBytes")) as number;
-  }
-
-  /** Pauses the process, and with it its connections, until `resume`. */
-  pause(): void {
-    process.kill(this.child.pid, "SIGSTOP");
-  }
-
-  resume(): void {
-    process.kill(this.child.pid, "SIGCONT");
   }
 }

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { describe, test } from "node:test";
 import { type SubjectResult, writeProof } from "../../bench/runner/proof.ts";
+import { RELEASE } from "../../bench/support/release.ts";
 import { told } from "../../bench/support/result.ts";
 import { paired, withRanges } from "../../bench/support/statistics.ts";
 
@@ -34,14 +35,18 @@ function kibResult(mode: string, limits: readonly number[]): SubjectResult {
 }
 
 describe("the pages with benchmark figures", () => {
-  test("a partial run replaces its own figures in place, and keeps all others", async (t) => {
+  test("a partial run replaces its own figures in place, keeps all others, and omits the last release", async (t) => {
     const copy = mkdtempSync(join(tmpdir(), "proglog-bench-pages-"));
     t.after(() => rmSync(copy, { recursive: true }));
     for (const page of PAGES) cpSync(join(ROOT, page), join(copy, page));
     const rows: SubjectResult[] = [
       kibResult("with fsync", [9, 4, 5]),
       kibResult("without fsync", [20, 70, 10]),
-      { ...told({ row: "runBatch, one key", unit: "records/s" }, 6, 3), subject: "Job queues" },
+      {
+        ...told({ row: "schedule, 64 loops, against pg-boss", unit: "records/s" }, 6, 3),
+        subject: "Job queues",
+      },
+      { ...told({ row: `handle, against ${RELEASE}`, unit: "us" }, 1, 1), subject: "Job queues" },
     ];
     await writeProof(copy, { environment: ENVIRONMENT, rows, isWhole: false });
     const before = linesIn(ROOT);
@@ -49,7 +54,7 @@ describe("the pages with benchmark figures", () => {
       linesIn(copy).filter((line, at) => line !== before[at]),
       [
         "| produce 1 KiB, three servers | 2 MB/s (1–3) | 5 MB/s (4–9) | 20 MB/s (10–70) |",
-        "| runBatch, one key | 6 records/s | 3 | 2x | - | - |",
+        "| schedule, 64 loops, against pg-boss | 6 records/s | 3 | 2x |",
       ],
     );
   });

@@ -1,6 +1,5 @@
 /** The loads for a queue. They run in the process of its client, and their handlers do nothing. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { firstIndexWhere } from "../../../src/base/index.ts";
 import { callsPerSecond } from "../../support/latencies.ts";
 import { paced } from "../../support/pace.ts";
 import type { Job, Queue, WorkOptions } from "./queue.ts";
@@ -11,8 +10,6 @@ export const CONCURRENCY = 64;
 export interface Backlog {
   readonly records: number;
   readonly keys: number;
-  /** The share of a key is inverse to its rank. Default: all have the same. */
-  readonly isZipf?: boolean;
 }
 
 export interface Enqueue {
@@ -38,14 +35,11 @@ export interface Drained {
 export interface Stream {
   readonly perSecond: number;
   readonly seconds: number;
-  /** Every tenth job has one of so many further keys, and is not timed. */
-  readonly sideKeys?: { readonly count: number; readonly areFailing: boolean };
 }
 
 const PADDING = "x".repeat(58);
 const FILL_JOBS = 1_000;
-const SIDE_KEY = "side-";
-/** For a new worker to connect, and to retry what is due. */
+/** For a new worker to connect. */
 const WORKER_START_MS = 200;
 const DELIVERY_MS_MAX = 20_000;
 
@@ -60,11 +54,12 @@ export class Loads {
   }
 
   /** Replaces the jobs that were finished, so that each round begins with the same backlog. */
-  async fill({ records, keys, isZipf = false }: Backlog): Promise<void> {
-    const keyOf = isZipf ? zipfKeys(keys) : () => this.#published % keys;
+  async fill({ records, keys }: Backlog): Promise<void> {
     for (let missing = records + this.#finished - this.#published; missing > 0;) {
       const length = Math.min(missing, FILL_JOBS);
-      await this.#queue.fill(Array.from({ length }, () => this.#nextJob(`key-${keyOf()}`)));
+      await this.#queue.fill(
+        Array.from({ length }, () => this.#nextJob(`key-${this.#published % keys}`)),
+      );
       missing -= length;
     }
     await this.#queue.filled?.();
@@ -77,22 +72,6 @@ export class Loads {
     const nextJob = (): Job => this.#nextJob(`key-${this.#published % KEYS}`);
     const call = (): Promise<unknown> => publish(Array.from({ length: jobsPerCall }, nextJob));
     return jobsPerCall * (await callsPerSecond(loops, records / jobsPerCall, call));
-  }
-
-  /** Jobs per second. */
-  async cancelWaiting(): Promise<number> {
-    const cancel = await this.#queue.canceller?.();
-    if (cancel === undefined) throw new Error("this queue cannot cancel jobs");
-    const before = await this.#queue.countWaiting?.();
-    const startMs = performance.now();
-    await cancel();
-    const elapsedMs = performance.now() - startMs;
-    const after = await this.#queue.countWaiting?.();
-    if (before !== this.#published - this.#finished || after !== 0) {
-      throw new Error(`${before} jobs were waiting before the cancellation, and ${after} after it`);
-    }
-    this.#finished = this.#published;
-    return (before * 1000) / elapsedMs;
   }
 
   async drain(options: Drain): Promise<Drained> {
@@ -118,37 +97,31 @@ export class Loads {
 
   /** Publishes one job after the other, so that client and server have compiled their code. */
   async warmUp(seconds: number): Promise<void> {
-    await this.#timed(false, async (publish) => {
+    await this.#timed(async (publish) => {
       const endMs = performance.now() + seconds * 1000;
       while (performance.now() < endMs) await publish(`key-${this.#published % KEYS}`);
     });
   }
 
   /** For each job, the milliseconds from the call that publishes it to the start of its handler. */
-  stream({ perSecond, seconds, sideKeys }: Stream): Promise<number[]> {
-    return this.#timed(sideKeys?.areFailing === true, async (publish) => {
+  stream({ perSecond, seconds }: Stream): Promise<number[]> {
+    return this.#timed(async (publish) => {
       const calls: Promise<unknown>[] = [];
-      await paced(perSecond, seconds, (n) => {
-        const isSide = sideKeys !== undefined && n % 10 === 0;
-        const key = isSide
-          ? `${SIDE_KEY}${(n / 10) % sideKeys.count}`
-          : `key-${this.#published % KEYS}`;
-        calls.push(publish(key));
+      await paced(perSecond, seconds, () => {
+        calls.push(publish(`key-${this.#published % KEYS}`));
       });
       await Promise.all(calls);
     });
   }
 
   async #timed(
-    sideKeysFail: boolean,
     publishAll: (publish: (key: string) => Promise<unknown>) => Promise<void>,
   ): Promise<number[]> {
     const sentAtMs = new Map<number, number>();
     const times: number[] = [];
     const delivered = new Milestone();
     let isPublished = false;
-    const handle = ({ key, number }: Job): void => {
-      if (sideKeysFail && key.startsWith(SIDE_KEY)) throw new Error("this key always fails");
+    const handle = ({ number }: Job): void => {
       const atMs = sentAtMs.get(number);
       if (atMs === undefined) return;
       times.push(performance.now() - atMs);
@@ -159,7 +132,7 @@ export class Loads {
     await sleep(WORKER_START_MS);
     await publishAll((key) => {
       const job = this.#nextJob(key);
-      if (!key.startsWith(SIDE_KEY)) sentAtMs.set(job.number, performance.now());
+      sentAtMs.set(job.number, performance.now());
       return this.#queue.publish(job);
     });
     isPublished = true;
@@ -173,15 +146,6 @@ export class Loads {
   #nextJob(key: string): Job {
     return { key, number: this.#published++, padding: PADDING };
   }
-}
-
-function zipfKeys(keys: number): () => number {
-  let total = 0;
-  const sums = Array.from({ length: keys }, (_, rank) => (total += 1 / (rank + 1)));
-  return () => {
-    const drawn = Math.random() * total;
-    return firstIndexWhere(keys, (rank) => (sums[rank] as number) > drawn);
-  };
 }
 
 export class Milestone {

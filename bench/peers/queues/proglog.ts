@@ -13,13 +13,9 @@ const RETRIES = { attempts: Infinity, backoff: { delayMsMin: 1_000, delayMsMax: 
 
 const FILL_TIMEOUT_MS = 30_000;
 
-/** A topic with one partition, and one group. `connectClient` can be the `connect` of a release. */
-export async function openProglog(
-  { port }: QueuePlace,
-  name: string,
-  connectClient: typeof connect = connect,
-): Promise<Queue> {
-  const client = connectClient(`${HOST}:${port}`);
+/** A topic with one partition, and one group. */
+export async function openProglog({ port }: QueuePlace, name: string): Promise<Queue> {
+  const client = connect(`${HOST}:${port}`);
   await client.createTopic(name);
   const topic = client.topic(name);
   const producer = topic.producer();
@@ -43,25 +39,11 @@ export async function openProglog(
       filling ??= new Connection(`${HOST}:${port}`, {});
       return filling.unary("Schedule", request, () => undefined, { timeoutMs: FILL_TIMEOUT_MS });
     },
-    async canceller() {
-      await client.createGroup("bench", { topic: name });
-      return () => topic.cancelJobs("bench", { state: "waiting" });
-    },
-    countWaiting: async () => (await topic.jobCounts("bench")).waiting,
-    work(handle, { concurrency, isLoop = false, isBatch = false }) {
+    work(handle, { concurrency }) {
       const consumer = topic.consumer("bench", RETRIES);
       const handler = (record: Delivery): void => handle(record.json<Job>());
-      const loop = async (): Promise<void> => {
-        for await (const record of consumer) handler(record);
-      };
-      const onError = (error: unknown, record?: Delivery): void => {
-        if (record === undefined) console.error(error);
-      };
-      const run = (): Promise<void> =>
-        isBatch
-          ? consumer.runBatch((records) => records.forEach(handler), { concurrency, onError })
-          : consumer.run(handler, { concurrency, onError });
-      const running = isLoop ? loop() : run();
+      const onError = (error: unknown): void => console.error(error);
+      const running = consumer.run(handler, { concurrency, onError });
       return Promise.resolve(async () => {
         await Promise.all([consumer.close(), running]);
         return performance.now();
@@ -70,9 +52,13 @@ export async function openProglog(
   };
 }
 
-/** The object of `client.queue()`. As in BullMQ, its jobs have no keys. */
-export async function openProglogQueue({ port }: QueuePlace, name: string): Promise<Queue> {
-  const client = connect(`${HOST}:${port}`);
+/** The object of `client.queue()`. As in BullMQ, its jobs have no keys. `connectClient` can be the `connect` of a release. */
+export async function openProglogQueue(
+  { port }: QueuePlace,
+  name: string,
+  connectClient: typeof connect = connect,
+): Promise<Queue> {
+  const client = connectClient(`${HOST}:${port}`);
   const queue = await client.queue<Job>(name);
   return {
     fill: (jobs) => queue.addAll(jobs.map((data) => ({ data }))),
@@ -84,8 +70,6 @@ export async function openProglogQueue({ port }: QueuePlace, name: string): Prom
     },
     // `add` gives every job an id, and `wait` also reads the job's data, which the other systems do not.
     ...topicCalls(client.topic(name), queue.group),
-    canceller: () => Promise.resolve(() => queue.cancelAll({ state: "waiting" })),
-    countWaiting: async () => (await queue.counts()).waiting,
     work(handle, { concurrency }) {
       const worker = queue.work((job) => handle(job.data), { ...RETRIES, concurrency });
       return Promise.resolve(async () => {

@@ -22,10 +22,6 @@ export interface DelayedJob extends Job {
 export interface WorkOptions {
   /** The most handlers at once. */
   readonly concurrency: number;
-  /** For proglog: a `for await` loop in place of `run`. */
-  readonly isLoop?: boolean | undefined;
-  /** For proglog: `runBatch` with its default size. */
-  readonly isBatch?: boolean | undefined;
 }
 
 /** Ends a worker. Resolves with the `performance.now()` at which its last result was acknowledged. */
@@ -45,9 +41,6 @@ export interface Queue {
   publishDelayed?(job: DelayedJob): Promise<unknown>;
   /** Only if the client has a faster way than many calls at once. */
   fillDelayed?(jobs: readonly DelayedJob[]): Promise<unknown>;
-  /** Prepares a call that removes all waiting jobs. */
-  canceller?(): Promise<() => Promise<unknown>>;
-  countWaiting?(): Promise<number>;
   /** Starts a worker. A job is finished when `handle` returns. */
   work(handle: (job: Job) => void, options: WorkOptions): Promise<StopWorker>;
 }

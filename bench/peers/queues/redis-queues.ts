@@ -30,7 +30,6 @@ interface BullMq {
   ) => {
     add(name: string, job: Job, options?: object): Promise<AddedJob>;
     addBulk(jobs: readonly object[]): Promise<readonly { readonly id: string }[]>;
-    drain(): Promise<unknown>;
     getWaitingCount(): Promise<number>;
   };
   Worker: new (
@@ -109,8 +108,6 @@ export async function openBullMq({ port, folder }: QueuePlace, name: string): Pr
       const laterMs = copies.map(({ atMs }) => atMs - model.atMs);
       await redis.call("EVAL", COPY_JOB, 0, `bull:${name}:`, added.at(-1)?.id, ...laterMs);
     },
-    canceller: () => Promise.resolve(() => queue.drain()),
-    countWaiting: () => queue.getWaitingCount(),
     async work(handle, { concurrency }) {
       const worker = new Worker(name, handlerOf(handle), { connection, concurrency });
       const stop = stopperOf(worker);

@@ -78,10 +78,6 @@ export class Side implements AsyncDisposable {
     return (await this.#client.call("enqueueWithIds", [queue, enqueue])) as number;
   }
 
-  async cancelWaiting(queue: string): Promise<number> {
-    return (await this.#client.call("cancelWaiting", [queue])) as number;
-  }
-
   async drain(queue: string, drain: Drain): Promise<Drained> {
     return (await this.#client.call("drain", [queue, drain])) as Drained;
   }

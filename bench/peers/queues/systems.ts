@@ -4,7 +4,7 @@ import type * as NodeClient from "../../../src/clients/node/index.ts";
 import type { Program } from "../programs.ts";
 import { startPostgres } from "../postgres.ts";
 import { startRedisServer } from "../redis.ts";
-import { JOBS_RELEASE, unpackRelease } from "../../support/release.ts";
+import { unpackRelease } from "../../support/release.ts";
 import { AgentServer } from "../../support/servers.ts";
 import type { Queue, QueuePlace } from "./queue.ts";
 
@@ -49,12 +49,12 @@ export const SYSTEMS: Readonly<Record<SystemName, System>> = {
   },
   "proglog-release": {
     startServer: (folder, wrapper) =>
-      startProglog(folder, wrapper, unpackRelease(join(folder, RELEASE_FOLDER), JOBS_RELEASE)),
+      startProglog(folder, wrapper, unpackRelease(join(folder, RELEASE_FOLDER))),
     packages: [],
     async open(place, name) {
       const client = join(place.folder, RELEASE_FOLDER, "dist", "client", "index.js");
       const { connect } = (await import(pathToFileURL(client).href)) as typeof NodeClient;
-      return (await import("./proglog.ts")).openProglog(place, name, connect);
+      return (await import("./proglog.ts")).openProglogQueue(place, name, connect);
     },
   },
   "pg-boss": {

@@ -1,7 +1,6 @@
 /** What the rows about archives share: a bucket at some distance, and the command line. */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { env, execPath } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Tiering } from "../../../src/base/index.ts";
@@ -25,16 +24,8 @@ export const BUCKET_NOTE: string = `SeaweedFS on this machine, behind a proxy th
 
 /** The result of a row if SeaweedFS is not installed; undefined if it is. */
 export function withoutSeaweed(row: string): RowResult[] | undefined {
-  return withoutProgram(row, "weed", "SeaweedFS");
-}
-
-export function withoutProgram(
-  row: string,
-  program: string,
-  name: string,
-): RowResult[] | undefined {
-  if (spawnSync(program, ["--help"]).error === undefined) return undefined;
-  return [skipped({ row, unit: "-" }, "-", `the program ${program} (${name}) is not installed`)];
+  if (spawnSync("weed", ["--help"]).error === undefined) return undefined;
+  return [skipped({ row, unit: "-" }, "-", "the program weed (SeaweedFS) is not installed")];
 }
 
 /** Processes that start after it use this bucket's server, through the variables of AWS. */
@@ -71,14 +62,6 @@ export class Bucket implements AsyncDisposable {
     return (await this.#proxy.call("sentBytes")) as number;
   }
 
-  /** No request gets an answer during the work. */
-  async hanging<T>(work: () => Promise<T>): Promise<T> {
-    await this.#proxy.call("hang");
-    const result = await work();
-    await this.#proxy.call("answer");
-    return result;
-  }
-
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#proxy[Symbol.asyncDispose]();
     await this.seaweed.stop();
@@ -113,24 +96,11 @@ export async function tieringOf({ address }: AgentServer): Promise<Tiering> {
   return (await operator.ask("GetServerStatus", {})).disk.tiering as Tiering;
 }
 
-/** The highest resident memory of a process so far, in MB; 0 if it has ended. */
-export function peakMB(pid: number): number {
-  try {
-    const status = readFileSync(`/proc/${pid}/status`, "latin1");
-    return (Number(/^VmHWM:\s+(\d+) kB$/m.exec(status)?.[1] ?? 0) * 1024) / 1e6;
-  } catch {
-    return 0;
-  }
-}
-
-/** Runs the command line, and returns its peak memory in MB. */
-export async function proglog(...args: readonly string[]): Promise<number> {
+/** Runs the command line. */
+export async function proglog(...args: readonly string[]): Promise<void> {
   const child = spawn(execPath, [mainOf(), ...args], { stdio: ["ignore", "ignore", "pipe"] });
   let said = "";
-  let peak = 0;
   child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
-  const timer = setInterval(() => (peak = Math.max(peak, peakMB(child.pid ?? 0))), LOOK_MS);
-  const [code] = (await once(child, "close").finally(() => clearInterval(timer))) as [number];
+  const [code] = (await once(child, "close")) as [number];
   if (code !== 0) throw new Error(`proglog ${args.join(" ")} failed: ${said}`);
-  return peak;
 }

@@ -1,4 +1,4 @@
-/** The measurements that all kinds of background work share. `bench/README.md` explains the method. */
+/** The latency of appends beside background work. `bench/README.md` explains the method. */
 import { spawnSync } from "node:child_process";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";

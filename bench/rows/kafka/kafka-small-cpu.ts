@@ -2,7 +2,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
-import { JOBS_RELEASE, unpackRelease } from "../../support/release.ts";
+import { NO_REGRESSION, RELEASE, unpackRelease } from "../../support/release.ts";
 import { ratedAgainst, type RowResult } from "../../support/result.ts";
 import { pairsOf, type Row, type RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
@@ -55,17 +55,17 @@ async function startSide(folder: string, agentUrl?: string): Promise<Side> {
 async function run(context: RowContext): Promise<RowResult[]> {
   // Node 24 warns about a negative timeout that kafkajs sets.
   process.removeAllListeners("warning");
-  const agentUrl = unpackRelease(join(context.directory, "release"), JOBS_RELEASE);
+  const agentUrl = unpackRelease(join(context.directory, "release"));
   await using ours = await startSide(join(context.directory, "ours"));
   await using theirs = await startSide(join(context.directory, "theirs"), agentUrl);
   const count = context.quick ? pairsOf(context) : WARM_UP_PAIRS + PAIRS;
   const pairs = await measurePairs(count, ours.microsPerRecord, theirs.microsPerRecord);
   const named = {
-    row: `one record per request, server CPU time, against ${JOBS_RELEASE}`,
+    row: `one record per request, server CPU time, against ${RELEASE}`,
     unit: "us",
     note: `${PRODUCERS} kafkajs producers, ${PARTITIONS} partitions, values of ${VALUE.length} B`,
   };
-  return [ratedAgainst(named, withRanges(pairs.slice(-PAIRS)), { is: "<=", bound: 1.05 })];
+  return [ratedAgainst(named, withRanges(pairs.slice(-PAIRS)), NO_REGRESSION)];
 }
 
 export const row: Row = { run };

@@ -1,11 +1,12 @@
 /** The load that users compare: records of 1 KiB in 12 partitions, which expire, beside a permanent topic. */
 import { spawnSync } from "node:child_process";
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
 import type { KafkaDriver } from "../../peers/kafka.ts";
 import { ratedAgainst, told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { RowOptions } from "../../support/row.ts";
 import { paired, withRanges } from "../../support/statistics.ts";
-import { allocatedBytes } from "./compaction-rounds.ts";
 
 export const UNIT = "MB/s";
 export const PARTITIONS = 12;
@@ -116,4 +117,11 @@ export function floodResult(
       : ratedAgainst(named, measured, { is: ">=", bound: ratioMin });
   // A server that has freed no space has done less work than the row claims.
   return freedPercent("ours") > 0 ? result : { ...result, ok: false };
+}
+
+/** Kafka's indexes are sparse files. A file that was just deleted counts as empty. */
+function allocatedBytes(folder: string): number {
+  return readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .map((name) => statSync(join(folder, name), { throwIfNoEntry: false })?.blocks ?? 0)
+    .reduce((sum, blocks) => sum + 512 * blocks, 0);
 }

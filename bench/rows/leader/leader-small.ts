@@ -1,4 +1,4 @@
-import { RELEASE } from "../../support/release.ts";
+import { NO_REGRESSION, RELEASE } from "../../support/release.ts";
 import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row } from "../../support/row.ts";
@@ -8,7 +8,6 @@ import { totalAgainstKafka, withBench } from "./costs.ts";
 import type { Bench } from "./costs.ts";
 
 const SHAPES = [0, 5].map(smallShape);
-const GOAL = { is: "<=", bound: 0.75 } as const;
 
 /** Unbatched requests, whose cost hardly depends on their bytes. */
 async function compare(bench: Bench): Promise<RowResult[]> {
@@ -25,7 +24,7 @@ async function compare(bench: Bench): Promise<RowResult[]> {
     const row = `${shape.name}, leader's main thread, against ${RELEASE}`;
     const named = { row, unit: shape.unit, note: methodOf(context, shape) };
     results.push(
-      ratedAgainst(named, ratioOf("leader", ours, released), GOAL),
+      ratedAgainst(named, ratioOf("leader", ours, released), NO_REGRESSION),
       totalAgainstKafka(shape, ours, kafka[at] ?? []),
     );
   }

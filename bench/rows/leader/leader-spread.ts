@@ -1,4 +1,4 @@
-import { RELEASE } from "../../support/release.ts";
+import { NO_REGRESSION, RELEASE } from "../../support/release.ts";
 import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row } from "../../support/row.ts";
@@ -16,13 +16,18 @@ async function compare(bench: Bench): Promise<RowResult[]> {
   const { context, security } = bench;
   const settingsAt = (): { kafkaSpreadReads: boolean } => ({ kafkaSpreadReads: true });
   await using present = await OurCluster.start(context.directory, security, { settingsAt });
-  await using release = await OurCluster.start(context.directory, security, { isRelease: true });
+  await using release = await OurCluster.start(context.directory, security, {
+    isRelease: true,
+    settingsAt,
+  });
   await present.untilFollowersServe();
+  await release.untilFollowersServe();
   const [spread, released, alone] = await measure(bench, [
     { cluster: present, shape: SHAPE },
     { cluster: release, shape: SHAPE },
     { cluster: present, shape: { ...SHAPE, load: { ...SHAPE.load, groups: 0 } } },
   ]);
+  checkFollowersServed(await release.fetchedBytes());
   const served = checkFollowersServed(await present.fetchedBytes());
   const { unit } = SHAPE;
   const note = `${methodOf(context, SHAPE)}; ${served}; all threads of all servers: ${medianOf("total", spread).toPrecision(3)} ${unit}`;
@@ -35,7 +40,7 @@ async function compare(bench: Bench): Promise<RowResult[]> {
     ratedAgainst(
       { row: `${NAME}, busiest main thread, against ${RELEASE}`, unit },
       ratioOf("busiest", spread, released),
-      { is: "<=", bound: 0.6 },
+      NO_REGRESSION,
     ),
   ];
 }

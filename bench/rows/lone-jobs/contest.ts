@@ -3,7 +3,7 @@ import { PeerAbsent } from "../../peers/programs.ts";
 import { WORKER_CONCURRENCY } from "../../peers/queues/lone-loads.ts";
 import { Side } from "../../peers/queues/side.ts";
 import type { SystemName } from "../../peers/queues/systems.ts";
-import { JOBS_RELEASE } from "../../support/release.ts";
+import { RELEASE } from "../../support/release.ts";
 import { type Goal, ratedAgainst, type RowResult, skipped, told } from "../../support/result.ts";
 import type { RowContext } from "../../support/row.ts";
 import { mediansOf, paired } from "../../support/statistics.ts";
@@ -11,7 +11,7 @@ import { mediansOf, paired } from "../../support/statistics.ts";
 /** This checkout comes first. */
 export const CONTENDERS: readonly { readonly system: SystemName; readonly name: string }[] = [
   { system: "proglog-queue", name: "this checkout" },
-  { system: "proglog-release", name: JOBS_RELEASE },
+  { system: "proglog-release", name: RELEASE },
   { system: "BullMQ", name: "BullMQ with fsync" },
   { system: "BullMQ-defaults", name: "BullMQ without fsync" },
 ];

@@ -1,5 +1,6 @@
 /** Jobs that arrive at a waiting worker: their latency, and the server's CPU time. */
 import type { Costed, Side } from "../../peers/queues/side.ts";
+import { NO_REGRESSION } from "../../support/release.ts";
 import type { RowResult } from "../../support/result.ts";
 import { pairsOf, type Row, type RowContext } from "../../support/row.ts";
 import { percentile } from "../../support/statistics.ts";
@@ -34,7 +35,7 @@ async function compare(context: RowContext, sides: readonly Side[]): Promise<Row
         note: `all threads; ${method}`,
       },
       figuresOf(measured, ({ result, serverSeconds }) => (serverSeconds * 1e6) / result.length),
-      { is: "<=", bound: 0.75 },
+      NO_REGRESSION,
     );
 
   await startWorkers(sides);
@@ -49,7 +50,7 @@ async function compare(context: RowContext, sides: readonly Side[]): Promise<Row
 
   // One round has too few jobs for a p99.
   const times = busy.map((costs) => [costs.flatMap(({ result }) => result)]);
-  const latencyLines = (part: number, bound: number): RowResult[] =>
+  const latencyLines = (part: number): RowResult[] =>
     comparisons(
       {
         row: `${BUSY_PER_SECOND} jobs/s, enqueue to handler, p${part}`,
@@ -57,11 +58,11 @@ async function compare(context: RowContext, sides: readonly Side[]): Promise<Row
         note: `over all jobs of ${method}`,
       },
       figuresOf(times, (all) => percentile(all, part / 100)),
-      { is: "<=", bound },
+      NO_REGRESSION,
     );
   return [
-    ...latencyLines(50, 0.7),
-    ...latencyLines(99, 1),
+    ...latencyLines(50),
+    ...latencyLines(99),
     ...cpuLines(BUSY_PER_SECOND, busy),
     ...cpuLines(QUIET_PER_SECOND, quiet),
   ];

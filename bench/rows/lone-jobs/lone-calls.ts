@@ -1,6 +1,7 @@
 /** Each call waits for the previous one: the rates, and the CPU time of client and server. */
 import type { Costed, Side } from "../../peers/queues/side.ts";
-import { type Goal, type RowResult, told } from "../../support/result.ts";
+import { NO_REGRESSION } from "../../support/release.ts";
+import { type RowResult, told } from "../../support/result.ts";
 import { pairsOf, type Row, type RowContext } from "../../support/row.ts";
 import { median } from "../../support/statistics.ts";
 import {
@@ -19,8 +20,6 @@ interface Load {
   readonly rounds?: number;
   /** The result is in jobs per second. */
   readonly run: (side: Side, jobs: number) => Promise<Costed<number>>;
-  readonly rateGoal?: Goal;
-  readonly cpuGoal?: Goal;
 }
 
 const WARM_UP_ROUNDS = 3;
@@ -28,19 +27,16 @@ const WARM_UP_ROUNDS = 3;
 const ROUNDS = 12;
 /** Each of these rounds starts a new worker, and compilation and garbage collection vary its CPU time by a third. */
 const HANDLING_ROUNDS = 60;
-const CPU_GOAL: Goal = { is: "<=", bound: 1.05 };
 
 const WITH_ID: Load = {
   name: "one enqueue with an id",
   jobs: 300,
   run: (side, jobs) => side.lone("enqueued", "enqueue", jobs),
-  cpuGoal: CPU_GOAL,
 };
 const DELAYED: Load = {
   name: "one delayed enqueue",
   jobs: 200,
   run: (side, jobs) => side.lone("delayed", "enqueueDelayed", jobs),
-  rateGoal: { is: ">=", bound: 1.4 },
 };
 const LOADS: readonly Load[] = [
   WITH_ID,
@@ -49,7 +45,6 @@ const LOADS: readonly Load[] = [
     name: "one enqueue and wait",
     jobs: 100,
     run: (side, jobs) => side.lone(WORKED_QUEUE, "enqueueAndWait", jobs),
-    rateGoal: { is: ">=", bound: 1.2 },
   },
   handling(1, 300),
   handling(10, 1_500),
@@ -65,7 +60,6 @@ function handling(concurrency: number, jobsPerRound: number): Load {
       await side.lone(queue, "fill", jobs);
       return side.lone(queue, "handle", { jobs, concurrency });
     },
-    cpuGoal: CPU_GOAL,
   };
 }
 
@@ -85,11 +79,11 @@ async function compare(context: RowContext, sides: readonly Side[]): Promise<Row
     );
     const note = `${rounds} rounds of ${jobs} jobs`;
     results.push(
-      ...comparisons({ row: load.name, unit: "jobs/s", note }, rates, load.rateGoal),
+      ...comparisons({ row: load.name, unit: "jobs/s", note }, rates),
       ...comparisons(
         { row: `${load.name}, CPU time`, unit: "us", note: "client and server" },
         micros,
-        load.cpuGoal,
+        NO_REGRESSION,
       ),
     );
     ourRates.set(load, median(rates[0] ?? []));

@@ -1,33 +1,24 @@
-import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { exportJWK, generateKeyPair, SignJWT } from "jose";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
-import type { AgentConfig } from "../../../src/agent/index.ts";
-import { userLine } from "../../../src/server/auth/index.ts";
 import { KafkaDriver } from "../../peers/kafka.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { readRecords } from "../../support/consumed.ts";
-import { HttpDriver } from "../../support/http-driver.ts";
 import { callsPerSecond } from "../../support/latencies.ts";
 import { produceValues } from "../../support/produced.ts";
 import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import { pairsOf } from "../../support/row.ts";
 import type { Row, RowContext } from "../../support/row.ts";
-import { POLICY_LINES, Security, SUBJECT } from "../../support/security.ts";
+import { POLICY_LINES, Security } from "../../support/security.ts";
 import { AgentServer } from "../../support/servers.ts";
-import { inPairs, median, rateOf } from "../../support/statistics.ts";
-import { VALUE_BYTES, valueOf } from "../../support/values.ts";
+import { inPairs, rateOf } from "../../support/statistics.ts";
+import { valueOf } from "../../support/values.ts";
 
 const LOOPS = 64;
 const KEYS = 10_000;
 const UNIT = "records/s";
 const GOAL = { is: ">=", bound: 0.75 } as const;
-const TOKEN_GOAL = { is: ">=", bound: 0.9 } as const;
-const PASSWORD = "a password for the benchmark";
-/** Brings the token to about 1,000 characters, like that of a Kubernetes service account. */
-const OTHER_CLAIMS_CHARS = 380;
 
 interface Side {
   readonly server: AgentServer;
@@ -103,90 +94,6 @@ async function run(context: RowContext): Promise<RowResult[]> {
   return results;
 }
 
-/** Appends with a token, against appends with a password. Both go to one server, so they share its disk and its code. */
-async function runTokens(context: RowContext): Promise<RowResult[]> {
-  const { directory, quick } = context;
-  const security = await Security.write(join(directory, "files"), ["default"]);
-  const { tls, folder } = security;
-  const settings = await security.serverSettings("server", "localhost");
-  const { token, settings: logins } = await writeLogins(folder);
-  await using server = await AgentServer.start(join(directory, "tls"), { ...settings, ...logins });
-  const { address } = server;
-  const { ca } = tls;
-  await using byToken = connect(address, { tls: { ca }, token: () => token });
-  await using byPassword = connect(address, { tls: { ca }, username: SUBJECT, password: PASSWORD });
-  const driver = (authorization: string): HttpDriver =>
-    new HttpDriver(address, "/v1/records", LOOPS, { ca, authorization });
-  using bearer = driver(`Bearer ${token}`);
-  using basic = driver(`Basic ${Buffer.from(`${SUBJECT}:${PASSWORD}`).toString("base64")}`);
-  const body = Buffer.from(JSON.stringify({ value: "v".repeat(VALUE_BYTES) }));
-
-  const compare = async <Caller>(
-    name: string,
-    count: number,
-    callers: readonly [withToken: Caller, withPassword: Caller],
-    call: (caller: Caller, n: number) => Promise<unknown>,
-  ): Promise<RowResult> => {
-    // Many short rounds, because the goal is close to the noise of a single one.
-    const pairs = 3 * pairsOf(context);
-    const sideOf = (caller: Caller) => {
-      const cpuUs: number[] = [];
-      const measure = async (): Promise<number> => {
-        const before = server.cpuSeconds;
-        const rate = await callsPerSecond(LOOPS, count, (n) => call(caller, n));
-        cpuUs.push(((server.cpuSeconds - before) / count) * 1e6);
-        return rate;
-      };
-      return { measure, cpuUs: () => median(cpuUs.slice(1)).toPrecision(3) };
-    };
-    const ours = sideOf(callers[0]);
-    const limit = sideOf(callers[1]);
-    const measured = await inPairs(pairs, ours.measure, limit.measure);
-    const note =
-      `${pairs} rounds of ${count} calls; an RS256 token of ${token.length} characters; the limit is a password; ` +
-      `CPU time of the server for a call: ${ours.cpuUs()} us, limit ${limit.cpuUs()} us`;
-    return ratedAgainst({ row: `token, ${name}`, unit: UNIT, note }, measured, TOKEN_GOAL);
-  };
-
-  const scale = quick ? 1 / 2 : 1;
-  return [
-    await compare(
-      `client.produce(), ${LOOPS} loops`,
-      20_000 * scale,
-      [byToken, byPassword],
-      (client, n) => client.produce({ value: valueOf(n) }),
-    ),
-    await compare(
-      `POST /v1/records, ${LOOPS} connections`,
-      4_000 * scale,
-      [bearer, basic],
-      (http) => http.post(body),
-    ),
-  ];
-}
-
-/** Lets `SUBJECT` log in with `PASSWORD` and with the returned token. */
-async function writeLogins(
-  folder: string,
-): Promise<{ token: string; settings: Partial<AgentConfig> }> {
-  const { privateKey, publicKey } = await generateKeyPair("RS256");
-  const settings = {
-    kafkaUsersFile: join(folder, "users"),
-    jwtIssuer: "https://issuer.example",
-    jwtAudience: "proglog",
-    jwtKeysFile: join(folder, "keys.json"),
-    jwtPrincipalPrefix: "",
-  };
-  writeFileSync(settings.kafkaUsersFile, await userLine(SUBJECT, PASSWORD), { mode: 0o600 });
-  writeFileSync(settings.jwtKeysFile, JSON.stringify({ keys: [await exportJWK(publicKey)] }));
-  const claims = { iss: settings.jwtIssuer, aud: settings.jwtAudience, sub: SUBJECT };
-  const token = await new SignJWT({ ...claims, other: "x".repeat(OTHER_CLAIMS_CHARS) })
-    .setProtectedHeader({ alg: "RS256" })
-    .setExpirationTime("1h")
-    .sign(privateKey);
-  return { token, settings };
-}
-
 /** A new group handles all records of a topic, which the first round fills. */
 async function consume({ client }: Side, count: number, round: number): Promise<number> {
   const topic = client.topic("jobs");
@@ -205,4 +112,3 @@ async function consume({ client }: Side, count: number, round: number): Promise<
 }
 
 export const row: Row = { run };
-export const tokensRow: Row = { run: runTokens };

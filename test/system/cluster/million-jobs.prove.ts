@@ -1,6 +1,6 @@
 /** `PROVE_JOBS=20000` makes the queue smaller. */
 import assert from "node:assert/strict";
-import { LimitedServer } from "../../../bench/rows/memory/limited-server.ts";
+import { LimitedServer } from "../support/limited-server.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import { inFolder } from "../../prove/folder.ts";
 import { type Figures, type Proof, total } from "../../prove/proof.ts";

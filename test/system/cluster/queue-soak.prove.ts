@@ -1,8 +1,8 @@
 /** `PROVE_MINUTES=2` shortens the run, at the same rate of jobs. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { GROWTH_MAX, heapGrowthsOf } from "../../../bench/rows/memory/heap-growth.ts";
-import { LimitedCluster } from "../../../bench/rows/memory/limited-cluster.ts";
+import { GROWTH_MAX, heapGrowthsOf } from "../support/heap-growth.ts";
+import { LimitedCluster } from "../support/limited-cluster.ts";
 import { hasCode, PRIORITIES } from "../../../src/base/index.ts";
 import type { ActiveJob, NewJob, Queue } from "../../../src/clients/node/index.ts";
 import { inFolder } from "../../prove/folder.ts";

@@ -3,9 +3,8 @@ import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePort } from "../../peers/programs.ts";
-import { mainOf } from "../../support/agent-program.ts";
-import { metricAt } from "../../support/servers.ts";
+import { freePort } from "../../../bench/peers/programs.ts";
+import { mainOf } from "../../../bench/support/agent-program.ts";
 
 const SAMPLE_MS = 20;
 const OUTPUT_CHARS_MAX = 20_000;
@@ -30,7 +29,7 @@ export const ALLOCATOR: { readonly name: string; readonly env: object } = spawnS
 
 /**
  * `proglog agent` as the image runs it under a memory limit. The limit is only reported to the process, so that the
- * row needs no cgroup, and can show by how much a server exceeds it.
+ * proof needs no cgroup, and can show by how much a server exceeds it.
  */
 export class LimitedServer implements AsyncDisposable {
   readonly name: string;
@@ -113,11 +112,6 @@ export class LimitedServer implements AsyncDisposable {
     this.#child.send("heap");
     const [bytes] = (await once(this.#child, "message")) as [number];
     return bytes / 2 ** 20;
-  }
-
-  /** The name includes its labels. */
-  metric(name: string): Promise<number> {
-    return metricAt(this.address, name);
   }
 
   /** Call it right after the start, because only the end of the server's output is kept. */

@@ -40,7 +40,7 @@ export class LimitedCluster implements AsyncDisposable {
     await operator.ask("TransferLeadership", { to: name });
   }
 
-  /** The row's time limit ends the wait. */
+  /** The proof's time limit ends the wait. */
   async untilVoters(client: Client): Promise<void> {
     const countVoters = async (): Promise<number> =>
       (await client.servers()).servers.filter(({ role }) => role === "voter").length;

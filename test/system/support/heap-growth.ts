@@ -1,7 +1,7 @@
 /** Looks for a leak in the servers' heaps during a long load. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { median, paired } from "../../support/statistics.ts";
-import type { Paired } from "../../support/statistics.ts";
+import { median, paired } from "../../../bench/support/statistics.ts";
+import type { Paired } from "../../../bench/support/statistics.ts";
 import type { LimitedCluster } from "./limited-cluster.ts";
 import type { LimitedServer } from "./limited-server.ts";
 
