@@ -3,8 +3,8 @@ import { SUBJECTS } from "./run.ts";
 import { assertStorms } from "./storm-seeds.ts";
 
 /**
- * A whole replica takes ten times as long as its core, and servers twice as long as that. `npm run prove
- * -- storms` has more.
+ * A whole replica takes ten times as long as its core, and servers twice as long as that. `npm run sweep`
+ * runs more seeds.
  */
 const SEEDS = {
   core: 20,

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { ProglogError, seededRandom } from "../../src/base/index.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import type { DiskErrorCode } from "../../sim/disk/index.ts";
+import { SCALE } from "../support/scale.ts";
 import { CRASHES, labelled, recoversFrom, run } from "./crash-points.ts";
 import { appendBatch, openOn, prepare, readAll } from "./workload.ts";
 
@@ -16,8 +17,8 @@ test("killed or powered off at every disk call: no acknowledged entry is lost, a
   for (let at = 1; at <= calls; at++) {
     for (const [i, crash] of [undefined, ...CRASHES].entries()) {
       // Tests every fourth combination of call and kind of crash, so that each call has one or two
-      // kinds.
-      if ((at + i) % 4 !== 0) continue;
+      // kinds. A larger scale tests them all.
+      if (SCALE === 1 && (at + i) % 4 !== 0) continue;
       const { disk, journal } = await run(at * 10 + i, (each) => each.stopAfter(at));
       const next = crash === undefined ? disk.kill() : disk.crash(crash);
       await labelled(`call ${at}, ${JSON.stringify(crash ?? "kill")}`, () =>

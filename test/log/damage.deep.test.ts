@@ -21,7 +21,6 @@ test("one flipped bit per byte of a closed segment: no wrong byte is returned, a
   assert.ok(detected > bits / 16, `${detected} of ${bits / 8} flips cost a record`);
 });
 
-// `npm run prove -- bits-killed` flips every bit.
 test("one flipped bit per byte of an unclosed segment: only records of the last group may be lost", async () => {
   const from = await image(4096, "killed");
   // Also the zeros where the next fence would be.

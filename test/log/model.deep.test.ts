@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SCALE } from "../support/scale.ts";
 import { nothingHappened } from "./model-machine.ts";
 import type { Happened } from "./model-machine.ts";
 import { runProgram } from "./model-program.ts";
 
-/** `npm run prove -- model` has more. */
-const PROGRAMS = 80;
+const PROGRAMS = 80 * SCALE;
 const STEPS = 40;
 
 for (const fsync of [true, false]) {

@@ -10,15 +10,14 @@ import {
 import { encodeConsumeRequest, LOG_METHODS } from "../../../src/api/codecs/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
+import { SCALE } from "../../support/scale.ts";
 import { reconnectAtOnce } from "./reconnect.ts";
 
-/** `npm run prove -- reconnect` has more. */
-const CLIENTS = 200;
+const CLIENTS = 200 * SCALE;
 const PLACES = [0, 1, 2] as const;
 
 test(`${CLIENTS} clients that reconnect at once after an outage are all served`, async (t) => {
   const { recoveredMs, sinceStartMs } = await reconnectAtOnce(makeFolder(t), CLIENTS);
-  // The goal is five seconds on an idle machine, which `npm run prove -- reconnect` checks.
   t.diagnostic(
     `all recovered ${recoveredMs.toFixed(0)} ms after the servers were ready, ` +
       `${sinceStartMs.toFixed(0)} ms after their start`,

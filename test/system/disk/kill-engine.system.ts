@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { makeFolder } from "../../support/program.ts";
+import { SCALE } from "../../support/scale.ts";
 import { killEngines } from "./engine-kills.ts";
 
-/** `npm run prove -- kill-engine` has more. */
-const KILLS = 40;
+const KILLS = 40 * SCALE;
 
 test(`${KILLS} random kills of a process with an embedded log lose no acknowledged record`, async (t) => {
   const acknowledged = await killEngines(`${makeFolder(t)}/data`, 1, KILLS);

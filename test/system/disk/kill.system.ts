@@ -2,9 +2,9 @@
 import { test } from "node:test";
 import { makeFolder } from "../../support/program.ts";
 import { killServer } from "../support/server-kills.ts";
+import { SCALE } from "../../support/scale.ts";
 
-/** `npm run prove -- kill-server` has more. */
-const KILLS = 30;
+const KILLS = 30 * SCALE;
 
 test(`${KILLS} random kills lose no acknowledged record`, async (t) => {
   const { acknowledged, unanswered, refused } = await killServer(makeFolder(t), KILLS, 0);

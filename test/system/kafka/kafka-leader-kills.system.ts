@@ -1,11 +1,11 @@
 /** Repeatedly kills the leader of three servers while Kafka's clients produce and consume. */
 import { test } from "node:test";
 import { makeFolder } from "../../support/program.ts";
+import { SCALE } from "../../support/scale.ts";
 import { needsClients } from "./kafka-clients.ts";
 import { killKafkaLeaders, LOAD_CLIENTS } from "./kafka-leader-kills.ts";
 
-/** `npm run prove -- kafka` has more. */
-const KILLS = 3;
+const KILLS = 3 * SCALE;
 
 test(
   `${KILLS} killed leaders lose, repeat and reorder no record of Kafka's clients`,

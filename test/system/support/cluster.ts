@@ -280,7 +280,7 @@ export class ClusterProcesses implements AsyncDisposable {
 
   async #next(at: number): Promise<number> {
     await using client = this.only(at);
-    return (await client.offsets()).next;
+    return (await client.offsets({ consistency: "stale" })).next;
   }
 }
 

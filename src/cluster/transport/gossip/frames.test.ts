@@ -81,7 +81,6 @@ describe("streams of a real agent", () => {
   }
 });
 
-/** `npm run prove` uses higher numbers. */
 const COUNT = 10_000;
 
 test(`${COUNT} modified frames: each gives a result, none throws`, () => {
