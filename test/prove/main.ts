@@ -44,9 +44,16 @@ async function findProofs(): Promise<Found[]> {
   for (const file of files) {
     const { proof } = (await import(pathToFileURL(file).href)) as { readonly proof: Proof };
     const path = relative(ROOT, file).split(sep).join("/");
-    found.push({ file, proof, code: nameCode(path, proof.isInProcess ?? false, sources) });
+    const code = nameCode(path, proof.isInProcess ?? false, sources);
+    found.push({ file, proof, code: [code, ...conditions()].join(" ") });
   }
   return found;
+}
+
+/** A result says nothing about another version of Node, or about a run of another size. */
+function conditions(): string[] {
+  const sizes = Object.entries(process.env).filter(([name]) => name.startsWith("PROVE_"));
+  return [process.version, ...sizes.map((entry) => entry.join("=")).sort()];
 }
 
 /** The commit, with a mark when files differ from it: figures are of one state of the code. */

@@ -3,6 +3,7 @@ import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Readable } from "node:stream";
 import { freePort } from "../../../bench/peers/programs.ts";
 import { mainOf } from "../../../bench/support/agent-program.ts";
 
@@ -12,10 +13,13 @@ const JEMALLOC = {
   LD_PRELOAD: "libjemalloc.so.2",
   MALLOC_CONF: "background_thread:true,narenas:1",
 };
-/** Responds to each message with the size of the main thread's heap after a full collection. */
-const REPORT_HEAP = `process.on("message", () => {
+/**
+ * Prints the size of the main thread's heap after a full collection. It uses a signal, because an IPC channel would
+ * keep the server from restarting for glibc's allocator.
+ */
+const REPORT_HEAP = `process.on("SIGUSR2", () => {
   gc();
-  process.send(process.memoryUsage().heapUsed);
+  require("node:fs").writeSync(1, String(process.memoryUsage().heapUsed));
 });`;
 
 /** That of the image, if it is installed. An empty `LD_PRELOAD` selects the system's. */
@@ -85,7 +89,7 @@ export class LimitedServer implements AsyncDisposable {
     const env = { UV_THREADPOOL_SIZE: "8", ...ALLOCATOR.env, ...process.env };
     const child = spawn(process.execPath, args, {
       env,
-      stdio: ["ignore", "ignore", "pipe", "ipc"],
+      stdio: ["ignore", "pipe", "pipe"],
     });
     const server = new LimitedServer(name, child, ports);
     await new Promise<unknown>((resolve) => {
@@ -109,9 +113,9 @@ export class LimitedServer implements AsyncDisposable {
   /** Forces a garbage collection. */
   async liveHeapMiB(): Promise<number> {
     this.assertRunning();
-    this.#child.send("heap");
-    const [bytes] = (await once(this.#child, "message")) as [number];
-    return bytes / 2 ** 20;
+    this.#child.kill("SIGUSR2");
+    const [bytes] = (await once(this.#child.stdout as Readable, "data")) as [Buffer];
+    return Number(bytes.toString()) / 2 ** 20;
   }
 
   /** Call it right after the start, because only the end of the server's output is kept. */
