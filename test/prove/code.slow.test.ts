@@ -6,7 +6,8 @@ import { test } from "node:test";
 import { importsOf, nameCode, readAllSources, shippedSources, type Sources } from "./code.ts";
 import { Results } from "./results.ts";
 
-const STORMS = "test/sim/storms.prove.ts";
+/** Stands for a proof that runs replicas, but no server. */
+const REPLICAS = "sim/replica/run.ts";
 const sources = readAllSources();
 
 /** The sources as they would be if one file were another. */
@@ -17,9 +18,9 @@ function withChange(path: string): Sources {
 }
 
 test("a proof in one process is of what it imports, over any number of steps", () => {
-  const imported = importsOf(STORMS, sources);
+  const imported = importsOf(REPLICAS, sources);
   for (const path of [
-    STORMS,
+    REPLICAS,
     "src/cluster/raft/core.ts",
     "src/cluster/replica/consensus/consensus.ts",
     "src/storage/log/segment/segment.ts",
@@ -33,20 +34,23 @@ test("a proof in one process is of what it imports, over any number of steps", (
 });
 
 test("a change of what it runs makes its figures old, and no other change does", () => {
-  const before = nameCode(STORMS, true, sources);
-  assert.equal(nameCode(STORMS, true, withChange("src/server/service/index.ts")), before);
-  assert.notEqual(nameCode(STORMS, true, withChange("src/storage/log/segment/segment.ts")), before);
-  assert.notEqual(nameCode(STORMS, true, withChange(STORMS)), before);
+  const before = nameCode(REPLICAS, true, sources);
+  assert.equal(nameCode(REPLICAS, true, withChange("src/server/service/index.ts")), before);
+  assert.notEqual(
+    nameCode(REPLICAS, true, withChange("src/storage/log/segment/segment.ts")),
+    before,
+  );
+  assert.notEqual(nameCode(REPLICAS, true, withChange(REPLICAS)), before);
 });
 
 test("a proof that starts servers is of all that is shipped, and of no test", () => {
-  const before = nameCode(STORMS, false, sources);
-  assert.notEqual(nameCode(STORMS, false, withChange("src/server/service/index.ts")), before);
+  const before = nameCode(REPLICAS, false, sources);
+  assert.notEqual(nameCode(REPLICAS, false, withChange("src/server/service/index.ts")), before);
   const shipped = new Set(shippedSources(sources));
   const unit =
     [...sources.keys()].find((path) => /^src\/storage\/log\/.*\.test\.ts$/.test(path)) ?? "";
   assert(!shipped.has(unit));
-  assert.equal(nameCode(STORMS, false, withChange(unit)), before);
+  assert.equal(nameCode(REPLICAS, false, withChange(unit)), before);
 });
 
 test("parts add up while the code is the same, and are none of other code", (t) => {

@@ -93,7 +93,7 @@ export class LimitedServer implements AsyncDisposable {
     });
     const server = new LimitedServer(name, child, ports);
     await new Promise<unknown>((resolve) => {
-      child.stderr?.setEncoding("utf8").on("data", (text: string) => {
+      child.stderr.setEncoding("utf8").on("data", (text: string) => {
         server.#output = (server.#output + text).slice(-OUTPUT_CHARS_MAX);
         if (/(?<!not yet) ready: /.test(server.#output)) resolve(undefined);
       });
