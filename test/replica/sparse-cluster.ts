@@ -1,6 +1,6 @@
 /** A cluster whose logs have a few permanent records between many removed ones. */
 import assert from "node:assert/strict";
-import { decodeBatch, DEFAULT_TARGET, encodeBatch, SPARSE_LEVEL } from "../../src/base/index.ts";
+import { decodeBatch, DEFAULT_TARGET, encodeBatch } from "../../src/base/index.ts";
 import { isSkip } from "../../src/storage/log/index.ts";
 import type { InstallSnapshot } from "../../src/cluster/raft/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
@@ -28,9 +28,8 @@ export class SparseCluster implements AsyncDisposable {
       Server,
       Server,
     ];
-    const { appends, levels } = leader.running;
+    const { appends } = leader.running;
     await cluster.wait(appends.changeTopic({ kind: "create", name: KEPT.topic, settings: {} }));
-    await cluster.wait(levels.raise(SPARSE_LEVEL));
     await cluster.caughtUp(leader);
     return rig;
   }

@@ -67,5 +67,5 @@ export function untilArchived(agent: Agent): Promise<void> {
 }
 
 function isAtEnd(agent: Agent): boolean {
-  return agent.archiveStatus()?.archivedIndex === agent.replica.committedIndex;
+  return agent.archiveStatus()?.archivedIndex === agent.replica.consensus.commitIndex;
 }

@@ -94,10 +94,10 @@ export class TestCluster {
     return this.leader as Agent;
   }
 
-  /** Transfers the leadership as a program does. On a busy machine, the leader may give an attempt up. */
+  /** Transfers the leadership. On a busy machine, the leader may give an attempt up. */
   async lead({ replica }: Agent): Promise<void> {
     const isLeading = (): boolean => {
-      this.leader?.replica.transferLeadership(replica.replicaId);
+      this.leader?.replica.consensus.transferLeadership(replica.replicaId);
       return replica.isLeading;
     };
     await until(isLeading, () => `the leadership does not move: ${this.#tellAll()}`);
