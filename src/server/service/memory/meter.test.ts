@@ -16,6 +16,23 @@ function accounts(
   return { cut, of: (name) => all.get(name) ?? assert.fail() };
 }
 
+test("calls beyond half of their limit reduce the memory for requests and responses", () => {
+  const meter = new Meter({ bytesMax: 1_000, callsBytesMax: 8_000 });
+  const cut: string[] = [];
+  const streams = meter.open(() => cut.push("streams"));
+  const reader = meter.open(() => cut.push("reader"));
+  assert.ok(streams.begin(4_000));
+  assert.equal(meter.free, 1_000);
+  assert.ok(streams.begin(2_000));
+  assert.equal(meter.free, 750);
+  reader.holdResponse(750);
+  assert.deepEqual(cut, []);
+  reader.holdResponse(1);
+  assert.deepEqual(cut, ["reader"]);
+  streams.end(2_000);
+  assert.equal(meter.free, 1_000);
+});
+
 test("beyond the limit the connection that holds the most is closed, and its memory is free", () => {
   const { cut, of } = accounts(1_000, "abc");
   of("a").hold(200);
@@ -62,11 +79,7 @@ test("calls fill most of their memory, and the rest is for connections with few 
   const others = Array.from({ length: 4 }, open);
   assert.deepEqual(others.map(begin), [11, 9, 8, 8]);
   assert.equal(begin(large), 0);
-  assert.equal(
-    meter.free,
-    1_000,
-    "the initial cost of calls does not reduce the memory for their growth",
-  );
+  assert.equal(meter.free, 580, "the calls leave at least half of the memory for their growth");
   large.end(10);
   large.close();
   large.end(10);

@@ -15,6 +15,8 @@ const GOAL_FRACTION = 15 / 16;
 const RESERVED_FRACTION = 1 / 8;
 /** Calls are scarce while less than this fraction of their limits is free. No share rejects a call that early. */
 const SCARCE_FRACTION = 1 / 2;
+/** The fraction of `bytesMax` that open calls take over when they have reached their own limit. */
+const CEDED_FRACTION = 1 / 2;
 /** The fraction of `bytesMax` for `loginBodies`. */
 const LOGIN_BODIES_FRACTION = 1 / 4;
 
@@ -80,7 +82,18 @@ export class Meter {
    */
   get free(): number {
     const ownBytes = Math.min(this.#held.bytes, limits.heldEntriesMeterFraction * this.bytesMax);
-    return this.bytesMax - this.#bytes - ownBytes;
+    return this.#allowedBytes - this.#bytes - ownBytes;
+  }
+
+  /**
+   * The current limit for requests and responses. The process has no memory for both limits in full, because calls take
+   * almost as much outside the heap as in it. So this one falls while calls are scarce.
+   */
+  get #allowedBytes(): number {
+    const scarcity = 1 - this.#callsBytes.free / (SCARCE_FRACTION * this.callsBytesMax);
+    return scarcity > 0
+      ? Math.floor(this.bytesMax * (1 - CEDED_FRACTION * scarcity))
+      : this.bytesMax;
   }
 
   /**
@@ -174,11 +187,11 @@ export class Meter {
   change(bytes: number): void {
     this.#changes += 1;
     this.#bytes += bytes;
-    if (bytes > 0 && this.#bytes > this.bytesMax) this.#reclaimMemory();
+    if (bytes > 0 && this.#bytes > this.#allowedBytes) this.#reclaimMemory();
   }
 
   #reclaimMemory(): void {
-    const goal = GOAL_FRACTION * this.bytesMax;
+    const goal = GOAL_FRACTION * this.#allowedBytes;
     while (this.#bytes > goal && this.#accounts.size > 0) {
       const ofPrincipal = largestGroup([...this.#accounts], ({ subject }) => subject);
       const own = largestGroup(ofPrincipal, ({ clientId }) => clientId);
