@@ -1,6 +1,7 @@
 import { createServer } from "node:net";
 import type { Server } from "node:net";
 import { TEST_PORT_MIN } from "../../runner/port-guard.ts";
+import { until } from "../kafka/tools/until.ts";
 
 const BLOCK_PORTS = 100;
 /**
@@ -53,6 +54,24 @@ const ports = new Ports(process.pid);
 /** Returns a port for one server of this process. */
 export async function freePort(): Promise<number> {
   return await ports.next();
+}
+
+/** The block behind all others, which `freePort` never assigns. It is for addresses that a fixture has stored. */
+export const STORED_PORT_MIN: number = TEST_PORT_MIN + BLOCKS * BLOCK_PORTS + 1;
+
+/** Waits until this process owns that block, and its first ports are free. Disposal releases the block. */
+export async function claimStoredPorts(count: number): Promise<AsyncDisposable> {
+  const guard = await until("no other test has the stored ports", () =>
+    listenAt(STORED_PORT_MIN - 1),
+  );
+  guard.unref();
+  const release = () => new Promise<void>((resolve) => guard.close(() => resolve()));
+  for (let port = STORED_PORT_MIN; port < STORED_PORT_MIN + count; port++) {
+    if (await isFree(port)) continue;
+    await release();
+    throw new Error(`another program listens on port ${port}, which a fixture has stored`);
+  }
+  return { [Symbol.asyncDispose]: release };
 }
 
 async function isFree(port: number): Promise<boolean> {
