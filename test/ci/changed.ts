@@ -7,8 +7,8 @@ import { runGit } from "../runner/git.ts";
 /** Holds the hash of a commit whose test files have all passed. */
 export const RECORD = ".ci/passed";
 
-/** The rollback tests have one file for each release, which only runs that release's rows of a shared table. */
-const ROLLBACK_TEST = /^test\/system\/upgrade\/upgrade-[\d.]+\.system\.ts$/;
+/** The rollback tests only name one of the runs in a shared table. */
+const ROLLBACK_TEST = /^test\/system\/upgrade\/upgrade-(features|tiered)\.system\.ts$/;
 const ROLLBACK_TABLE = /^test\/system\/upgrade\/(features\/|rollback\.ts$)/;
 
 /**

@@ -1,14 +1,14 @@
 /** Decides which test files run in every landing, and divides the others into groups that take turns. */
-import { LAST_RELEASE } from "../fixtures/recorded.ts";
 
 /** The files that every landing runs on Node 24, in addition to `npm test`. */
 export const ALWAYS: readonly string[] = [
   "sim/storms.deep.test.ts",
   "test/log/releases.deep.test.ts",
+  "test/released-api/stored-clusters.deep.test.ts",
   "test/archive/fixtures.deep.test.ts",
   "test/released-api/manual.deep.test.ts",
-  "test/released-api/types.deep.test.ts",
-  `test/system/upgrade/upgrade-${LAST_RELEASE}.system.ts`,
+  "test/released-api/programs.deep.test.ts",
+  "test/system/upgrade/upgrade-features.system.ts",
   "test/system/cluster/chaos.system.ts",
   "test/system/kafka/kafka-clients-first.system.ts",
 ];
@@ -39,7 +39,7 @@ export const GROUPS = {
     "test/protocols/",
     "test/system/kafka/",
     "test/system/overload/",
-    "test/system/upgrade/upgrade-0.7.0.",
+    "test/system/upgrade/upgrade-tiered.",
   ],
   "group-3": [
     "sim/",
@@ -50,7 +50,6 @@ export const GROUPS = {
     "test/conformance/",
     "test/replica/",
     "test/system/cluster/",
-    "test/system/upgrade/upgrade-0.5.0.",
   ],
   "group-4": [
     "src/api/",

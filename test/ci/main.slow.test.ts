@@ -93,8 +93,8 @@ describe("the plan of .ci/run", needsGit, () => {
 
   test("counts the rollback tests as changed if a feature in their table has changed", (t) => {
     const { git, commit, plan } = setUp(t);
-    const rollback = "test/system/upgrade/upgrade-0.2.0.system.ts";
-    commit({ [rollback]: "", "test/system/upgrade/upgrade-sorted.system.ts": "" });
+    const rollback = "test/system/upgrade/upgrade-tiered.system.ts";
+    commit({ [rollback]: "", "test/system/upgrade/upgrade-tokens.system.ts": "" });
     commit({ ".ci/passed": git("rev-parse", "HEAD") });
     assert.equal(plan("changed")["system"], undefined);
     commit({ "test/system/upgrade/features/delays.ts": "changed" });

@@ -7,7 +7,7 @@ import { LAST_RELEASE } from "../fixtures/recorded.ts";
 import { runPage } from "../repository/run-page.ts";
 import { makeFolder } from "../support/program.ts";
 import { needsCurl } from "../support/sessions.ts";
-import { unpack } from "./types/project.ts";
+import { unpack } from "./project.ts";
 
 test(`the examples in the manual of ${LAST_RELEASE} still work`, needsCurl, async (t) => {
   const folder = makeFolder(t);

@@ -8,7 +8,7 @@ import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { readDocument } from "../repository/documents.ts";
 import { runCli } from "../support/server.ts";
-import { observeOpenApi } from "./observe.ts";
+import { observeOpenApi } from "./openapi-facts.ts";
 
 interface ValueSchema {
   readonly properties?: Readonly<Record<string, ValueSchema>>;

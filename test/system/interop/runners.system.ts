@@ -10,7 +10,6 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import { findFiles } from "../../repository/snippets.ts";
-import { releasesSince } from "../../fixtures/recorded.ts";
 import { pack } from "../../support/package.ts";
 import { cleanEnvironment, makeFolder, runProgram } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
@@ -35,12 +34,9 @@ test("the packed file works in test runners", async (t) => {
     const page = readFileSync(join(root, "docs", name), "utf8");
     for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   }
-  // Release 0.9.0 has the same examples as 0.8.0.
-  for (const release of releasesSince("0.5.0").filter((each) => each !== "0.9.0")) {
-    const examples = readFileSync(join(folder, `examples-${release}.md`), "utf8");
-    for (const [path, text] of findFiles(examples)) {
-      write(join(folder, dirname(path), `released-${release}-${basename(path)}`), text);
-    }
+  const released = readFileSync(join(folder, "released-examples.md"), "utf8");
+  for (const [path, text] of findFiles(released)) {
+    write(join(folder, dirname(path), `released-${basename(path)}`), text);
   }
   for (const project of ["jest", "jest-global"]) write(join(folder, project, "package.json"), "{}");
 
@@ -62,14 +58,12 @@ test("the packed file works in test runners", async (t) => {
 
   const jest = [...JEST, "--testTimeout=60000"];
   const vitest = [...VITEST, "--testTimeout=60000", "--hookTimeout=60000"];
-  await t.test("Jest", () => passes("jest", jest, /Tests: +29 passed, 29 total/));
+  await t.test("Jest", () => passes("jest", jest, /Tests: +17 passed, 17 total/));
   await t.test("Jest, global setup", () => passes("jest-global", jest, /Tests: +1 passed/));
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
-  await t.test("Vitest", () => passes("vitest", vitest, /Tests +24 passed/));
+  await t.test("Vitest", () => passes("vitest", vitest, /Tests +12 passed/));
   await t.test("Vitest, global setup", () => passes("vitest-global", vitest, /Tests +1 passed/));
   await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /5 passing/));
-  const guide = ["--test-reporter=tap", "released-0.5.0-application.test.mjs"];
-  await t.test("node:test, the guide of 0.5.0", () => passes("node", guide, /# pass 4\n/));
   for (const when of ["before the import", "before the start", "after the start"]) {
     const args = ["--test-reporter=tap", "scenarios.test.mjs"];
     await t.test(`node:test, mock timers ${when}`, () => passes("node", args, /# pass 2\n/, when));

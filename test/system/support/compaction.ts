@@ -13,7 +13,7 @@ interface Census {
   readonly keys: number;
 }
 
-export async function censusOf(client: Client, name: string): Promise<Census> {
+async function censusOf(client: Client, name: string): Promise<Census> {
   const topic = client.topic(name, { partition: "all" });
   const keys = new Set<string>();
   let records = 0;

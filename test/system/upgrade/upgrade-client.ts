@@ -1,7 +1,6 @@
 /**
- * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME VERSION NEIGHBOUR`. MODULE
- * is the compiled client of that version, and NEIGHBOUR is the release that runs beside it. Two versions cannot share a
- * process, because both register the scheme `proglog`.
+ * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME`. MODULE is the compiled
+ * client of a version. Two versions cannot share a process, because both register the scheme `proglog`.
  *
  * It appends and follows the log until it receives "finish". Then it compares its acknowledgements with the log. It
  * sends a message whenever all writers and the follower have advanced, and for each append with an unknown outcome. Any
@@ -11,11 +10,7 @@ import assert from "node:assert/strict";
 import http2, { type ClientHttp2Session, type ClientHttp2Stream } from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import type {
-  connect as Connect,
-  LogRecord,
-  ProglogError,
-} from "../../../src/clients/node/index.ts";
+import type { connect as Connect, ProglogError } from "../../../src/clients/node/index.ts";
 
 /** Appends one record, and returns its offset; undefined if the outcome is unknown. */
 type Append = (value: Uint8Array) => Promise<number | undefined>;
@@ -25,23 +20,12 @@ const BREATH_MS = 20;
 /** The client says where it waits, before its reader leaves a silent server. */
 const LATE_MS = 25_000;
 
-const [module = "", addresses = "", name = "", version = "", neighbour = ""] =
-  process.argv.slice(2);
-/**
- * A server of 0.1.0 or 0.2.0 can send a batch twice if two followers share its page cache, and the client then fails. A
- * read with a limit bypasses that cache, so only the release's own client follows without one.
- */
-const followLimit = ["0.1.0", "0.2.0"].includes(neighbour) ? { limit: 1_000_000_000 } : {};
+const [module = "", addresses = "", name = ""] = process.argv.slice(2);
 /** The newest call of the follower, as HTTP/2 has it. */
 let reading: { url: string; session: ClientHttp2Session; stream: ClientHttp2Stream } | undefined;
-/** Resolves when a reader of 0.1.0 is given up. */
-let giveUp: (value: "given up") => void;
-const givenUp = new Promise<"given up">((resolve) => (giveUp = resolve));
 watchStreams();
 const { connect } = (await import(pathToFileURL(module).href)) as { connect: typeof Connect };
 const client = connect(addresses);
-/** The client that reads after the first one has hung. */
-let second: typeof client | undefined;
 const over = new AbortController();
 const lastValue = `${name} ends`;
 /** The acknowledged values by their offsets. */
@@ -63,9 +47,6 @@ function advanced(part: string): void {
   late.refresh();
   process.send?.("acknowledged");
 }
-
-// Version 0.1.0 has no `text()`.
-const textOf = ({ value }: LogRecord): string => Buffer.from(value ?? []).toString();
 
 /** Appends groups of records. All must be in the log in this order. */
 async function write(writer: string, groupSize: number, append: Append): Promise<void> {
@@ -113,34 +94,23 @@ async function writeAll(): Promise<void> {
 }
 
 async function follow(): Promise<void> {
-  const first = new AbortController();
-  const outcome = await Promise.race([followWith(client, first.signal), givenUp]);
-  if (outcome !== "given up") return;
-  // Not awaited, and a new client: the former one may hang in its call, or in its choice of a server.
-  first.abort();
-  second = connect(addresses);
-  await followWith(second);
-}
-
-async function followWith(reader: typeof client, signal?: AbortSignal): Promise<void> {
-  const from = followed.length === 0 ? "start" : followed.length;
-  for await (const record of reader.records({ from, follow: true, signal, ...followLimit })) {
+  for await (const record of client.records({ from: "start", follow: true })) {
     assert.equal(record.offset, followed.length, "the stream has each offset once");
-    followed.push(textOf(record));
+    followed.push(record.text());
     advanced("follower");
     if (followed.at(-1) === lastValue) return;
   }
 }
 
-async function compare(reader: typeof client): Promise<void> {
+async function compare(): Promise<void> {
   for (const [offset, value] of acknowledged) assert.equal(followed[offset], value);
   assert.equal(new Set(followed).size, followed.length, "no record is in the log twice");
-  const { lowest, next } = await reader.offsets({ consistency: "linearizable" });
+  const { lowest, next } = await client.offsets({ consistency: "linearizable" });
   assert.ok(lowest === 0 && next >= followed.length, `the log has offsets ${lowest} to ${next}`);
   const again: string[] = [];
-  for await (const record of reader.records({ limit: followed.length })) again.push(textOf(record));
+  for await (const record of client.records({ limit: followed.length })) again.push(record.text());
   assert.deepEqual(again, followed);
-  assert.equal(textOf(await reader.read(followed.length - 1)), lastValue);
+  assert.equal((await client.read(followed.length - 1)).text(), lastValue);
 }
 
 function watchStreams(): void {
@@ -158,10 +128,7 @@ function watchStreams(): void {
   }) as typeof http2.connect;
 }
 
-/**
- * Says where the client waits. The reader of 0.1.0 never leaves a silent stream, so it is started again, once, unless
- * a server of a later version holds its stream: a fault between two programs of 0.1.0 cannot be corrected.
- */
+/** Prints where the client waits. */
 async function onLate(): Promise<void> {
   const open = reading?.stream.closed === false ? reading : undefined;
   const metrics = open === undefined ? "" : await metricsOf(open.url);
@@ -178,8 +145,6 @@ async function onLate(): Promise<void> {
     session: open?.session.state,
   };
   process.stderr.write(`the client is late: ${JSON.stringify(state)}\n`);
-  const isAll010 = version === "0.1.0" && (open === undefined || server === "0.1.0");
-  if (isAll010 && awaited.has("follower")) giveUp("given up");
   late.refresh();
 }
 
@@ -201,9 +166,9 @@ process.once("disconnect", () => process.exit());
 
 await Promise.all([writeAll(), follow()]);
 phase = "comparing";
-await compare(second ?? client);
+await compare();
 phase = "closing";
-await Promise.all([client.close(), second?.close()]);
+await client.close();
 clearTimeout(late);
 // The test does not wait for the exit: Node can deadlock there on a busy machine (nodejs/node#54918).
 process.send?.("finished");

@@ -23,9 +23,9 @@ async function combinedEntriesIn(dataDir: string, version: Version): Promise<boo
   });
 }
 
-test("0.8.0 applies entries with a job and its lease, as a follower and after a rollback", async (t) => {
+test("the last release applies entries with a job and its lease, as a follower and after a rollback", async (t) => {
   const folder = makeFolder(t);
-  const older = installRelease(folder, "0.8.0");
+  const older = installRelease(folder);
   await using cluster = await ClusterProcesses.start({ folder, count: 2, main: older.main });
   const lead = (at: number): Promise<unknown> =>
     until(`server-${at} leads`, async () => {

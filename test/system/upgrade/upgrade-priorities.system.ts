@@ -1,4 +1,4 @@
-/** Appends state whether they assume priorities, which no release up to 0.8.0 knows. */
+/** Every way to append a job keeps its priority, with clients, followers and leaders of either version. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as browser from "../../../src/clients/browser/index.ts";
@@ -9,7 +9,6 @@ import { clientOf, installRelease, PRESENT, type Version } from "./upgrade.ts";
 
 const JOB = { value: "job" };
 const HIGH = { priority: "high" } as const;
-const LAST_LEVEL = ["--feature-level-max", "8"];
 
 type AnyClient = Client | ReturnType<typeof browser.connect>;
 
@@ -30,11 +29,9 @@ const WAYS: Record<string, (client: AnyClient, name: string) => Promise<unknown>
       .run((record) => record.produce(name, JOB, HIGH)),
 };
 
-const LACKING = ["released-queue", "web-producer"];
-
-async function upgrade(cluster: ClusterProcesses, upgraded: number, flags: readonly string[] = []) {
+async function upgrade(cluster: ClusterProcesses, upgraded: number) {
   assert.equal(await cluster.end(upgraded, "SIGTERM"), 0);
-  cluster.install(upgraded, PRESENT.main, flags);
+  cluster.install(upgraded, PRESENT.main);
   await cluster.run(upgraded);
   await cluster.untilEven();
 }
@@ -53,7 +50,6 @@ function endsOf(client: Client, name: string): Promise<number[]> {
 async function appendEverywhere(cluster: ClusterProcesses, release: Version, prefix: string) {
   await using admin = connect(cluster.addresses.join(","));
   for (const [at, address] of cluster.addresses.entries()) {
-    // A new client for each way, because the browser client remembers that a server has rejected the field.
     const clients: Record<string, () => AnyClient | Promise<AnyClient>> = {
       node: () => connect(address),
       web: () => browser.connect(`http://${address}`),
@@ -61,7 +57,6 @@ async function appendEverywhere(cluster: ClusterProcesses, release: Version, pre
     };
     for (const [kind, open] of Object.entries(clients)) {
       for (const [way, append] of Object.entries(WAYS)) {
-        if (LACKING.includes(`${kind}-${way}`)) continue;
         const name = `${prefix}-${at}-${kind}-${way}`;
         await admin.createTopic(name, { priorities: true });
         await cluster.untilEven();
@@ -79,13 +74,13 @@ test("priorities work through every server of a mixed cluster, under a leader of
   t.mock.method(process, "emitWarning", () => undefined);
   t.mock.method(console, "warn", () => undefined);
   const folder = makeFolder(t);
-  const release = installRelease(folder, "0.8.0");
+  const release = installRelease(folder);
   await using cluster = await ClusterProcesses.start({ folder, main: release.main });
   await using admin = connect(cluster.addresses.join(","));
   await admin.createTopic("source");
   await admin.topic("source").produce(JOB);
   const upgraded = await followerOf(cluster);
-  await upgrade(cluster, upgraded, LAST_LEVEL);
+  await upgrade(cluster, upgraded);
   assert.notEqual(await cluster.leader(), upgraded);
   await appendEverywhere(cluster, release, "old");
 
@@ -93,20 +88,4 @@ test("priorities work through every server of a mixed cluster, under a leader of
   await operator.ask("TransferLeadership", { to: `server-${upgraded}` });
   assert.equal(await cluster.leader(), upgraded);
   await appendEverywhere(cluster, release, "new");
-});
-
-test("a leader of 0.3.0 creates the topic for a forwarded append that has a priority", async (t) => {
-  const folder = makeFolder(t);
-  const { main } = installRelease(folder, "0.3.0");
-  await using cluster = await ClusterProcesses.start({ folder, main });
-  const upgraded = await followerOf(cluster);
-  await upgrade(cluster, upgraded);
-  assert.notEqual(await cluster.leader(), upgraded);
-  const query = "topic=jobs&create=true&assumes_priorities=false";
-  const response = await fetch(`http://${cluster.addresses[upgraded]}/v1/records?${query}`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(JOB),
-  });
-  assert.equal(response.status, 200, await response.text());
 });

@@ -1,4 +1,4 @@
-/** The rolling upgrade from a release with topics and Kafka's groups, and the way back. */
+/** The rolling upgrade from the last release and the rollback, under load. */
 import assert from "node:assert/strict";
 import { hasCode } from "../../../src/base/index.ts";
 import type { ErrorCode } from "../../../src/base/index.ts";
@@ -8,15 +8,7 @@ import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import type { Check } from "./features/feature.ts";
-import {
-  explained,
-  HOLD,
-  isAtLeast,
-  PRESENT,
-  replaceAll,
-  retryOnRelease,
-  VersionClient,
-} from "./upgrade.ts";
+import { PRESENT, replaceAll, retryOnRelease, VersionClient } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
@@ -25,28 +17,14 @@ const FLAGS = ["--segment-bytes", "64KiB", "--kafka-group-delay", "0"];
 /** The clients' pause between appends, except while a server is replaced. At full speed, they occupy a core. */
 const REST_MS = 150;
 
-export interface LoadPlan {
+export interface UpgradePlan {
   readonly released: Version;
-  /** Added to the names of topics and clients, so that one cluster can run several loads in turn. */
-  readonly suffix?: string;
   /** The members of the Kafka group use `group.protocol=consumer`. */
-  readonly isModern?: boolean;
+  readonly isModern: boolean;
   /** Further work, before each replacement of a server and after the last one. */
-  readonly progress?: () => Promise<unknown>;
-}
-
-export interface Load {
-  /** Resolves when all clients have made progress. They then run at full speed. */
-  readonly progress: () => Promise<void>;
-  /** Slows the clients down until the next `progress`. */
-  readonly rest: () => Promise<void>;
-  readonly replaceAll: (version: Version, check?: Check) => Promise<void>;
-}
-
-export interface UpgradePlan extends LoadPlan {
-  readonly upgraded: Version;
-  readonly afterUpgrade?: Check;
-  readonly afterReturn?: Check;
+  readonly progress: () => Promise<unknown>;
+  readonly afterUpgrade: Check;
+  readonly afterReturn: Check;
 }
 
 export function startReleased(
@@ -70,44 +48,26 @@ async function applyOnce(
   );
 }
 
-/** Returns the topics of the load. */
-export function upgradeAndGoBack(
+/**
+ * Replaces all servers twice, while clients of both versions and of Kafka use the cluster. No record may be lost or
+ * repeated, and no group may rebalance.
+ */
+export async function upgradeAndGoBack(
   cluster: ClusterProcesses,
   plan: UpgradePlan,
-): Promise<readonly string[]> {
-  const { released } = plan;
-  // The rollback to 0.5.0 or later must work without a setting: these few clients do not raise the level to 7.
-  const hold = isAtLeast(released, "0.5.0") ? [] : HOLD;
-  const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...hold] };
-  return underLoad(cluster, plan, async (load) => {
-    await load.replaceAll(upgraded, plan.afterUpgrade);
-    await load.replaceAll(released, plan.afterReturn);
-  });
-}
-
-/**
- * Runs `work` while clients of both versions and of Kafka use the cluster. No record may be lost or repeated, and no
- * group may rebalance. Returns the topics of the load.
- */
-export async function underLoad(
-  cluster: ClusterProcesses,
-  plan: LoadPlan,
-  work: (load: Load) => Promise<void>,
-): Promise<readonly string[]> {
-  const { released, isModern = false, suffix = "" } = plan;
-  const orders = `orders${suffix}`;
-  const billing = `billing${suffix}`;
+): Promise<void> {
+  const { released, isModern } = plan;
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
   await using client = connect(addresses.join(","));
-  await startLoad(program, cluster, orders);
-  await using group = await GroupRun.start({ client, servers, name: billing, partitions: 4 });
+  await startLoad(program, cluster, "orders");
+  await using group = await GroupRun.start({ client, servers, name: "billing", partitions: 4 });
   const join = () => group.join("confluent", { isModern });
   const members = await Promise.all([join(), join()]);
   await group.untilShared(...members);
   const changes = members.map((member) => member.changes);
-  await using old = new VersionClient(released, addresses, `old client${suffix}`);
-  await using present = new VersionClient(PRESENT, addresses, `present client${suffix}`, released);
+  await using old = new VersionClient(released, addresses, "old client");
+  await using present = new VersionClient(PRESENT, addresses, "present client");
 
   const commits = (): number[] =>
     members.map(({ committed }) => [...committed.values()].reduce((sum, each) => sum + each, 0));
@@ -118,7 +78,7 @@ export async function underLoad(
   };
   const progress = async (): Promise<void> => {
     await throttle(REST_MS);
-    await plan.progress?.();
+    await plan.progress();
     await throttle(0);
     const before = commits();
     await Promise.all([
@@ -134,7 +94,7 @@ export async function underLoad(
   /** Through the server that was just replaced, a topic is created and gets a record that is erased. */
   const topics: string[] = [];
   const administer = async (at: number): Promise<void> => {
-    const name = `step-${topics.length}${suffix}`;
+    const name = `step-${topics.length}`;
     await using own = cluster.only(at);
     // The client does not retry commands, so the server must know the leader, and later the topic.
     const caughtUp = (): Promise<unknown> =>
@@ -156,22 +116,17 @@ export async function underLoad(
     topics.push(name);
   };
 
-  await work({
-    progress: () => explained(cluster, progress),
-    rest: () => throttle(REST_MS),
-    replaceAll: (version, check) =>
-      replaceAll(cluster, version, progress, async (at, rest) => {
-        await throttle(REST_MS);
-        await administer(at);
-        await check?.(at, rest);
-      }),
-  });
+  const replaceBy = (version: Version, check: Check): Promise<void> =>
+    replaceAll(cluster, version, progress, async (at, rest) => {
+      await throttle(REST_MS);
+      await administer(at);
+      await check(at, rest);
+    });
+  await replaceBy(PRESENT, plan.afterUpgrade);
+  await replaceBy(released, plan.afterReturn);
 
-  await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, orders)]);
-  // From 0.6.0 on, `produce()` is idempotent, so the client retries it after a leader change.
-  if (isAtLeast(released, "0.6.0")) {
-    assert.deepEqual([old.unknown, present.unknown], [0, 0], "appends with an unknown outcome");
-  }
+  await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
+  assert.deepEqual([old.unknown, present.unknown], [0, 0], "appends with an unknown outcome");
   const count = await group.complete();
   const changesAtEnd = members.map((member) => member.changes);
   assert.deepEqual(changesAtEnd, changes, "there was no rebalance");
@@ -188,5 +143,4 @@ export async function underLoad(
       assert.deepEqual(values, [null, name], `server ${at}`);
     }
   }
-  return ["default", orders, billing, ...topics];
 }

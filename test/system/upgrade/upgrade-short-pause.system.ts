@@ -1,4 +1,4 @@
-/** Release 0.8.0 opens the directory of a server that was killed after its synced mark, and before its idle fence. */
+/** The last release opens the directory of a server that was killed after its synced mark, and before its idle fence. */
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ function markedOffset(dataDir: string): number {
 
 /** Returns whether no fence follows the last record. */
 async function killInPause(dataDir: string): Promise<boolean> {
-  await using server = new AgentProcess({ dataDir, flags: ["--feature-level-max", "8"] });
+  await using server = new AgentProcess({ dataDir });
   await using client = connect(await server.ready);
   for (const value of VALUES) await client.produce({ value });
   await until("the mark covers all records", () =>
@@ -38,9 +38,9 @@ async function killInPause(dataDir: string): Promise<boolean> {
   return !segment.includes(fenceSalt, lastRecordAt);
 }
 
-test("0.8.0 opens a log that was killed in a short pause, and detects damage to its last write", async (t) => {
+test("the last release opens a log that was killed in a short pause, and detects damage to its last write", async (t) => {
   const folder = makeFolder(t);
-  const { main } = installRelease(folder, "0.8.0");
+  const { main } = installRelease(folder);
   let dataDir: string | undefined;
   for (let attempt = 0; dataDir === undefined; attempt++) {
     assert.ok(attempt < ATTEMPTS_MAX, "the server is killed before its idle fence");

@@ -1,4 +1,4 @@
-/** Lone jobs between the clients and servers of 0.8.0 and this version, which keeps its streams open. */
+/** Lone jobs between the clients and servers of the last release and this version. Clients keep their streams open. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -12,11 +12,13 @@ import { clientOf, installRelease, PRESENT } from "./upgrade.ts";
 const JOBS = 6;
 
 for (const isClientNew of [true, false]) {
-  const pair = isClientNew ? "this client and a 0.8.0 server" : "a 0.8.0 client and this server";
+  const pair = isClientNew
+    ? "this client and a released server"
+    : "a released client and this server";
 
   test(`${pair} run lone jobs, and the server stops without waiting for a stream`, async (t) => {
     const folder = makeFolder(t);
-    const older = installRelease(folder, "0.8.0");
+    const older = installRelease(folder);
     const { main } = isClientNew ? older : PRESENT;
     const flags = ["--access-log", "all"];
     await using server = new AgentProcess({ dataDir: join(folder, "data"), main, flags });
@@ -52,16 +54,13 @@ for (const isClientNew of [true, false]) {
       const metrics = await (await fetch(`http://${await server.ready}/metrics`)).text();
       return new RegExp(`^proglog_calls_in_flight.*"${method}".* 1$`, "m").test(metrics);
     };
-    if (isClientNew) {
-      await until(async () => {
-        await events.produce({ value: "x" });
-        await events.produce({ value: "x" }, { delayMs: 3_600_000 });
-        return (await inFlight("ScheduleStream")) && inFlight("ProduceGroups");
-      });
-    }
+    await until(async () => {
+      await events.produce({ value: "x" });
+      await events.produce({ value: "x" }, { delayMs: 3_600_000 });
+      return (await inFlight("ScheduleStream")) && inFlight("ProduceGroups");
+    });
     server.signal("SIGTERM");
     assert.equal(await server.ended, 0);
-    if (!isClientNew) return;
     // The server has ended them itself. The client would end them with OK, and a closed connection with CANCELLED.
     for (const method of ["ScheduleStream", "ProduceGroups"]) {
       assert.equal(codesOf(method).at(-1), "UNAVAILABLE", method);

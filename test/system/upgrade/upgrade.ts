@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { execFile, fork, type ChildProcess } from "node:child_process";
-import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { inspect, promisify } from "node:util";
 import { ProglogError } from "../../../src/base/index.ts";
 import type { Client, connect } from "../../../src/clients/node/index.ts";
+import { LAST_RELEASE } from "../../fixtures/recorded.ts";
 import { installOffline } from "../../support/package.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
@@ -15,19 +14,6 @@ import { until } from "../kafka/tools/until.ts";
 import { Acks } from "../support/acks.ts";
 import { MAIN, proglog } from "../support/agent.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
-
-export const RELEASES = [
-  "0.1.0",
-  "0.2.0",
-  "0.3.0",
-  "0.4.0",
-  "0.5.0",
-  "0.6.0",
-  "0.7.0",
-  "0.8.0",
-  "0.9.0",
-] as const;
-export type Release = (typeof RELEASES)[number];
 
 /** The compiled programs of a version. */
 export interface Version {
@@ -37,7 +23,7 @@ export interface Version {
   readonly main: string;
   /** The module with the client. */
   readonly client: string;
-  /** The flags of its servers that other versions do not know. */
+  /** Additional flags for its servers. */
   readonly flags?: readonly string[];
 }
 
@@ -46,19 +32,19 @@ const PATIENCE_MS = 60_000;
 
 export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client", "index.js") };
 
-/** Without these flags, a leader of this version ends the rollback to 0.4.0 as soon as segments are worth a merge. */
-export const HOLD: readonly string[] = ["--feature-level-max", "5"];
-
 /**
- * Installs a release in a folder. To start its servers, pass `main` to `AgentProcess`, to
+ * Installs the last release in a folder. To start its servers, pass `main` to `AgentProcess`, to
  * `ClusterProcesses.start`, or to `install` for one server of a cluster.
  */
-export function installRelease(folder: string, version: Release): Version {
-  installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
+export function installRelease(folder: string): Version {
+  installOffline(
+    folder,
+    join(root, "test", "fixtures", `release-${LAST_RELEASE}`, "package.tar.gz"),
+  );
   const dist = join(folder, "node_modules", "proglog", "dist");
   const main = join(dist, "cli", "main.js");
   const client = join(dist, "client", "index.js");
-  return { release: version, main, client };
+  return { release: LAST_RELEASE, main, client };
 }
 
 /** Runs a command of a version without blocking the clients in this process. Rejects if it fails. */
@@ -71,10 +57,6 @@ export async function commandOf({ main }: Version, ...args: readonly string[]): 
 export async function clientOf(version: Version, addresses: string): Promise<Client> {
   const module = (await import(pathToFileURL(version.client).href)) as { connect: typeof connect };
   return module.connect(addresses);
-}
-
-export function isAtLeast({ release }: Version, first: Release): boolean {
-  return RELEASES.slice(RELEASES.indexOf(first)).some((each) => each === release);
 }
 
 /** Installs a version on one server after another, on the leader last. Clients make progress around each step. */
@@ -97,7 +79,7 @@ export async function replaceAll(
 }
 
 /**
- * Retries an idempotent call after a retryable error, but only while a server runs an earlier release. On a busy disk,
+ * Retries an idempotent call after a retryable error, but only while a server runs the release. On a busy disk,
  * such a leader steps down, and the election and the next leader's start can outlast the call's timeout.
  */
 export async function retryOnRelease<T>(
@@ -117,7 +99,7 @@ export async function retryOnRelease<T>(
 }
 
 /** If the clients hang, the error has the stack of its cause, and the status and the last output of each server. */
-export async function explained(
+async function explained(
   cluster: ClusterProcesses,
   progress: () => Promise<unknown>,
 ): Promise<void> {
@@ -133,30 +115,6 @@ export async function explained(
   }
 }
 
-/** Checks that a release exits on the directory of a stopped server, and changes no file. */
-export async function assertRejectsDirectory(
-  cluster: ClusterProcesses,
-  at: number,
-  { main, flags }: Version,
-  reason: RegExp = /ended \(78\)/,
-): Promise<void> {
-  const before = digestsOf(cluster.dataDir(at));
-  cluster.install(at, main, flags);
-  await assert.rejects(cluster.run(at), reason);
-  assert.deepEqual(digestsOf(cluster.dataDir(at)), before, "no file was changed");
-}
-
-/** A checksum of each file of a data directory. */
-function digestsOf(dataDir: string): Readonly<Record<string, string>> {
-  const entries = readdirSync(dataDir, { recursive: true, withFileTypes: true });
-  const paths = entries
-    .filter((each) => each.isFile())
-    .map((each) => join(each.parentPath, each.name));
-  const digest = (path: string): string =>
-    createHash("sha256").update(readFileSync(path)).digest("hex");
-  return Object.fromEntries(paths.toSorted().map((path) => [path, digest(path)]));
-}
-
 /** The client of a version in its own process. `upgrade-client.ts` describes what it does. */
 export class VersionClient implements AsyncDisposable {
   /** The number of appends with an unknown outcome. */
@@ -167,12 +125,10 @@ export class VersionClient implements AsyncDisposable {
   readonly #ended: Promise<void>;
   #finished: (() => void) | undefined;
 
-  /** `neighbour` is the release whose client and servers run beside this client. */
-  constructor(version: Version, addresses: readonly string[], name: string, neighbour?: Version) {
-    const { client, release = "" } = version;
+  constructor({ client }: Version, addresses: readonly string[], name: string) {
     const program = join(import.meta.dirname, "upgrade-client.ts");
     const env = cleanEnvironment();
-    const args = [client, addresses.join(","), name, release, neighbour?.release ?? ""];
+    const args = [client, addresses.join(","), name];
     this.#child = fork(program, args, { env, stdio: ["ignore", "inherit", "pipe", "ipc"] });
     let output = "";
     this.#child.stderr?.setEncoding("utf8").on("data", (text: string) => {

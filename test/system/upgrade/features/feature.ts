@@ -12,7 +12,7 @@ export interface Scene {
   /** A client of this version, for all servers. */
   readonly client: Client;
   readonly folder: string;
-  /** The servers write it if the run has the feature `restores`. */
+  /** The folder of the archive that the servers write. */
   readonly archive: string;
   /** Calls `compare` of all features for the server at this address. */
   readonly compare: (address: string) => Promise<void>;
@@ -27,19 +27,10 @@ export interface Part {
   readonly step?: () => Promise<unknown>;
   readonly afterUpgrade?: Check;
   readonly afterReturn?: Check;
-  /** Ends its work after a load. Then each server is compared. A later `step` resumes the work. */
+  /** Ends its work after the load. Then each server is compared. */
   readonly stop?: () => Promise<void>;
   /** All servers run the release again. */
   readonly afterRollback?: () => Promise<void>;
-  /** For what raises the feature level: the servers are upgraded once more at the end, without a way back. */
-  readonly lastUpgrade?: {
-    readonly step?: () => Promise<unknown>;
-    readonly afterUpgrade?: Check;
-    readonly finish?: () => Promise<void>;
-  };
-  /** In a run that is finalized, these are called directly before and after the command, while the load runs. */
-  readonly beforeFinalize?: () => Promise<void>;
-  readonly afterFinalize?: () => Promise<void>;
   /** Checks what one server returns, between two steps. It can be a restored server of either version. */
   readonly compare?: (client: Client, address: string) => Promise<void>;
   /** Also called if the run has failed. */

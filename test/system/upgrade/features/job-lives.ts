@@ -1,10 +1,8 @@
 /**
- * Jobs that 0.8.0 has left in every state keep their states and ids. One queue stays untouched until the upgrade is
- * finalized. In another, the new calls change jobs before the rollback, and 0.8.0 must understand the result.
+ * Jobs that the release has left in every state keep their states and ids. One queue stays untouched until the
+ * rollback has ended. In another, this version changes jobs, and the release must understand the result.
  */
 import assert from "node:assert/strict";
-import { ProglogError } from "../../../../src/base/index.ts";
-import * as browser from "../../../../src/clients/browser/index.ts";
 import type { Client, JobReference } from "../../../../src/clients/node/index.ts";
 import { until } from "../../kafka/tools/until.ts";
 import { retryOnRelease } from "../upgrade.ts";
@@ -16,7 +14,7 @@ const WORKER = {
   backoff: { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS },
   onError: () => undefined,
 };
-/** The ids of the jobs, and their states as 0.8.0 leaves them. */
+/** The ids of the jobs, and their states as the release leaves them. */
 const LEFT = {
   finished: "finished",
   retrying: "retrying",
@@ -28,7 +26,6 @@ const LEFT = {
   waiting: "waiting",
   delayed: "waiting",
 };
-const TOO_OLD = /^UNKNOWN_METHOD|newer than 0\.8\.0: upgrade/;
 const COUNTS = { waiting: 2, delayed: 2, active: 0, retrying: 1, dead: 3 };
 
 type JobId = keyof typeof LEFT;
@@ -102,7 +99,7 @@ class Queue {
     }
   }
 
-  /** The calls that 0.8.0 lacks show the jobs as it has left them. */
+  /** The counts, records and pages show the jobs as the release has left them. */
   async assertReadable(): Promise<void> {
     const { topic } = this;
     assert.deepEqual(await topic.jobCounts(GROUP), COUNTS);
@@ -131,7 +128,7 @@ class Queue {
 }
 
 export async function jobLives(scene: Scene): Promise<Part> {
-  const { cluster, client, released } = scene;
+  const { client } = scene;
   const kept = new Queue(scene, "parcels-kept");
   const changed = new Queue(scene, "parcels-changed");
   const compare = async (own: Client): Promise<void> => {
@@ -143,28 +140,18 @@ export async function jobLives(scene: Scene): Promise<Part> {
   };
   for (const queue of [kept, changed]) await queue.fill();
   await check();
-  let rejections = 0;
   return {
-    async afterUpgrade(at, rest) {
-      if (rest.length === 0) {
-        assert.ok(rejections > 0, "an upgraded follower has had a leader of the release");
-        await check();
-        await kept.assertReadable();
-        await useNewCalls(client, changed);
-      } else if (cluster.mainOf(await cluster.leader()) === released.main) {
-        for (const each of [at, ...rest.slice(-1)]) await assertRejected(scene, each, kept);
-        rejections += 1;
-      }
+    async afterUpgrade(_, rest) {
+      await check();
+      if (rest.length > 0) return;
+      await kept.assertReadable();
+      await changeJobs(client, changed);
       await check();
     },
     afterReturn: check,
     async afterRollback() {
-      const ids = ["dead", "dead too", "postponed"] as const;
-      assert.deepEqual((await changed.finish(ids)).sort(), ids);
-      await check();
-    },
-    beforeFinalize: check,
-    async afterFinalize() {
+      const redriven = ["dead", "dead too", "postponed"] as const;
+      assert.deepEqual((await changed.finish(redriven)).sort(), redriven);
       await check();
       await kept.assertReadable();
       for (const jobId of ["dead", "retrying", "postponed"]) {
@@ -178,34 +165,8 @@ export async function jobLives(scene: Scene): Promise<Part> {
   };
 }
 
-/** While the leader runs the release, each new call fails, on a server of either version. */
-async function assertRejected({ cluster }: Scene, at: number, queue: Queue): Promise<void> {
-  await using node = cluster.only(at);
-  for (const client of [node, browser.connect(`http://${cluster.addresses[at]}`)]) {
-    const topic = client.topic(queue.topic.name);
-    const job = { jobId: "delayed" };
-    const calls = [
-      () => topic.cancelJobs(GROUP, { state: "waiting" }),
-      () => topic.jobCounts(GROUP),
-      () => topic.jobState(GROUP, job, { record: true }),
-      () => topic.jobs(GROUP, { state: "finished" }).next(),
-      () => topic.pending(job),
-      () => topic.reschedule(job, { delayMs: 0 }),
-      () => topic.tryCancel(job),
-      () => topic.cancel(job),
-    ];
-    for (const call of calls) {
-      const outcome = await retryOnRelease<unknown>(cluster, call).then(
-        () => "success",
-        (caught: unknown) => `${ProglogError.from(caught).code}: ${String(caught)}`,
-      );
-      assert.match(outcome, TOO_OLD, `${String(call)} on server ${at}: ${outcome}`);
-    }
-  }
-}
-
-/** Leaves two separate redrives and a job that is due for 0.8.0, and stops all other jobs. */
-async function useNewCalls(client: Client, queue: Queue): Promise<void> {
+/** Leaves two separate redrives and a job that is due for the release, and stops all other jobs. */
+async function changeJobs(client: Client, queue: Queue): Promise<void> {
   const { topic, states } = queue;
   assert.equal(await topic.cancelJobs(GROUP, { state: "waiting" }), 2);
   assert.equal(await topic.cancelJobs(GROUP, { state: "retrying" }), 1);

@@ -22,7 +22,7 @@ import type { Part, Scene } from "./feature.ts";
 
 /** The least that is allowed with the segments of `SORT_FLAGS`. */
 const LOCAL_BYTES = 8 * SORTED_SEGMENT_BYTES;
-export const COLD_SORTED_FLAGS: readonly string[] = ["--local-bytes", `${LOCAL_BYTES}`];
+const COLD_SORTED_FLAGS: readonly string[] = ["--local-bytes", `${LOCAL_BYTES}`];
 
 export async function sorting(scene: Scene): Promise<Part> {
   const { cluster, client, released, archive } = scene;

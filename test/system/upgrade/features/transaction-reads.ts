@@ -1,16 +1,11 @@
-/** Kafka's transactions during and after an upgrade from a version without them. */
+/** The clients of the release read only committed records from the servers of this version. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { on } from "node:events";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
 import type { Transaction } from "kafkajs";
-import type { IncompleteRead } from "../../../../src/base/index.ts";
-import { INIT_PRODUCER_ID } from "../../../../src/protocols/kafka/messages/index.ts";
-import { RawProducer } from "../../../kafka/raw-producer.ts";
-import { KafkaClient } from "../../../support/kafka-client.ts";
 import { cleanEnvironment } from "../../../support/program.ts";
-import { until } from "../../kafka/tools/until.ts";
 import { proglog } from "../../support/agent.ts";
 import type { ClusterProcesses } from "../../support/cluster.ts";
 import type { Version } from "../upgrade.ts";
@@ -20,72 +15,13 @@ const TOPIC = "transactions";
 const ROUNDS = 8;
 const READERS = ["node, following", "browser, following", "node", "browser"];
 const PATIENCE_MS = 60_000;
-const LOADING = 14;
-const NOT_COORDINATOR = 16;
-const TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53;
 
-/** A transaction would end the rollback to 0.2.0. Later, that release's clients must read only committed records. */
-export function earlyTransactions({ cluster, released }: Scene): Part {
-  // During the rollback, the leader of the mixed cluster has this version.
-  const check = async (_: number, rest: readonly number[]): Promise<void> => {
-    if (rest.length > 0) await assertNoTransactions(cluster);
-  };
-  const finish = () => readDuringTransactions(cluster, released);
-  return { afterUpgrade: check, afterReturn: check, lastUpgrade: { finish } };
-}
-
-/** The clients of each version read transactions from the servers of the other. */
-export async function transactionReads({ cluster, released }: Scene): Promise<Part> {
-  await assertIncompleteReads(cluster);
+export function transactionReads({ cluster, released }: Scene): Part {
   return {
     async afterUpgrade(_, rest) {
       if (rest.length === 0) await readDuringTransactions(cluster, released);
     },
   };
-}
-
-/** The leader must refuse a transactional producer. */
-async function assertNoTransactions(cluster: ClusterProcesses): Promise<void> {
-  const code = await until("an answer of the coordinator", async () => {
-    const address = cluster.kafkaAddresses.split(",")[await cluster.leader()];
-    using client = await KafkaClient.open(address ?? assert.fail());
-    const request = { transactionalId: "early", transactionTimeoutMs: 60_000 };
-    const { errorCode } = await client.ask(INIT_PRODUCER_ID, 1, request);
-    return errorCode === LOADING || errorCode === NOT_COORDINATOR ? undefined : errorCode;
-  });
-  assert.equal(code, TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-}
-
-/** Servers of 0.3.0 do not tell what an open transaction holds back. The present client must still report it. */
-async function assertIncompleteReads(cluster: ClusterProcesses): Promise<void> {
-  const name = "held";
-  const leader = await cluster.leader();
-  await using writer = cluster.only(leader);
-  await using reader = cluster.only(leader);
-  await writer.createTopic(name, { partitions: 2 });
-  using kafka = await KafkaClient.open(cluster.kafkaAddresses.split(",")[leader] ?? assert.fail());
-  const producer = await RawProducer.start(kafka, "held", name);
-  await producer.send("open");
-  await writer.topic(name, { partition: 0 }).produce({ value: "behind" });
-  const reports = async (): Promise<unknown[]> => {
-    const all: unknown[] = [];
-    const once = { follow: false, onIncomplete: (read: IncompleteRead) => all.push(read.heldBack) };
-    const topic = reader.topic(name, { partition: "all" });
-    const empty = reader.topic(name, { partition: 1 });
-    const reads = [
-      topic.records({ ...once, consistency: "stale" }),
-      topic.search(once),
-      topic.consumer(name, once),
-    ];
-    for (const read of [...reads, empty.search(once)]) {
-      for await (const each of read) assert.ok(each);
-    }
-    return all;
-  };
-  const held = [{ partition: 0, from: 0, to: 2 }];
-  assert.deepEqual(await reports(), [held, held, held]);
-  assert.equal(await producer.end("abort"), 0);
-  assert.deepEqual(await reports(), []);
 }
 
 /** The clients of a version read from a follower while two producers commit and abort overlapping transactions. */

@@ -29,8 +29,6 @@ await Promise.all(
     }
     for await (const record of reader.records()) {
       process.send?.([name, record.text()]);
-      // The browser client of 0.2.0 asks for as many records as there are offsets, and would wait for more.
-      if (name === "browser" && record.text() === "end") break;
     }
   }),
 );

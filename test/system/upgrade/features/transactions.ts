@@ -44,7 +44,7 @@ export async function transactions({ cluster, client }: Scene): Promise<Part> {
   return {
     async step() {
       await endTransaction();
-      // A leader of an earlier release resigns if the disk is busy. Like a real client, ask the next one.
+      // A leader can resign if the disk is busy. Like a real client, ask the next one.
       const failure = await until("a leader takes the payment", () =>
         pay().then(
           () => null,

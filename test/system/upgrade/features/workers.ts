@@ -12,13 +12,12 @@ const LATEST = { consistency: "linearizable" } as const;
 
 export async function workers({ cluster, released }: Scene): Promise<Part> {
   await assertWorkersOfBoth(cluster, released, "before");
-  await assertControlsRefused(cluster, "before");
   return {
-    afterUpgrade: (_, rest) =>
-      rest.length > 0
-        ? assertControlsRefused(cluster, "before")
-        : assertWorkersOfBoth(cluster, released, "after"),
-    lastUpgrade: { finish: () => assertPauseHolds(cluster, released, "before") },
+    async afterUpgrade(_, rest) {
+      if (rest.length > 0) return;
+      await assertWorkersOfBoth(cluster, released, "after");
+      await assertPauseHolds(cluster, released, "before");
+    },
   };
 }
 
@@ -51,25 +50,7 @@ async function assertWorkersOfBoth(
   for await (const letter of client.topic(`${name}.${name}.dead`).records(LATEST)) {
     errors.push(letter.headerText("proglog-error"));
   }
-  assert.match(errors.join("\n"), /^Error: present; cause: reason .*\nError: old$/);
-}
-
-/** Each server refuses, whatever its version, while one of them has the release. */
-async function assertControlsRefused(cluster: ClusterProcesses, name: string): Promise<void> {
-  for (const at of cluster.addresses.keys()) {
-    await using client = cluster.only(at);
-    await client.offsets(LATEST);
-    await assert.rejects(client.changeGroup(name, { paused: true }), {
-      message: /upgrade all servers/,
-      retryable: false,
-    });
-    const limited = client.topic(name).consumer(name, { ...OPTIONS, ratePerSecond: 1 });
-    await assert.rejects(limited.run(String), /upgrade all servers/);
-    await assert.rejects(client.topic(name).produce({ value: "early" }, { delayMs: 1 }), {
-      message: /upgrade all servers|earlier version/,
-      retryable: false,
-    });
-  }
+  assert.match(errors.join("\n"), /^Error: present; cause: reason .*\nError: old \(at .*\)$/);
 }
 
 /** After the upgrade of all servers, a pause also holds a worker of the release. */
@@ -80,13 +61,7 @@ async function assertPauseHolds(
 ): Promise<void> {
   await using client = connect(cluster.addresses.join(","));
   await using old = await clientOf(released, cluster.addresses.join(","));
-  // The leader may not know the version of the last server yet.
-  let outcome: unknown;
-  const pause = async (): Promise<boolean> => {
-    outcome = await client.changeGroup(name, { paused: true }).then(({ paused }) => paused, String);
-    return outcome === true;
-  };
-  await until(pause, () => String(outcome));
+  await client.changeGroup(name, { paused: true });
   await client.changeGroup(name, { redrive: [{ from: 1, to: 2 }] });
   const seen: string[] = [];
   const running = old

@@ -4,8 +4,8 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { makeFolder, runProgram } from "../../support/program.ts";
-import { root } from "../../support/root.ts";
+import { makeFolder, runProgram } from "../support/program.ts";
+import { root } from "../support/root.ts";
 
 const LIBRARIES = ["@grpc", "@opentelemetry", "@types", "kafkajs", "zod"];
 
@@ -51,20 +51,14 @@ export function unpack(
 }
 
 /** Checks the files in `include`, and returns their errors. The native compiler is several times faster. */
-export function compile(
-  project: string,
-  include: readonly string[],
-  compiler: "typescript-native" | "typescript" = "typescript-native",
-  options: object = {},
-): CompilerError[] {
-  const config = { compilerOptions: { ...COMPILER_OPTIONS, ...options }, include };
+export function compile(project: string, include: readonly string[]): CompilerError[] {
+  const config = { compilerOptions: COMPILER_OPTIONS, include };
   writeFileSync(join(project, "tsconfig.json"), JSON.stringify(config));
-  const tsc = join(root, "node_modules", compiler, "bin", "tsc");
+  const tsc = join(root, "node_modules", "typescript-native", "bin", "tsc");
   // Each further thread would check the shared declarations again.
-  const flags = compiler === "typescript-native" ? ["--singleThreaded"] : [];
   const { stdout, stderr, status } = spawnSync(
     process.execPath,
-    [tsc, "--project", ".", "--pretty", "false", ...flags],
+    [tsc, "--project", ".", "--pretty", "false", "--singleThreaded"],
     { cwd: project, encoding: "utf8", maxBuffer: 1 << 26 },
   );
   assert.ok(stderr === "" && (status === 0) === (stdout === ""), `exit ${status}: ${stderr}`);

@@ -1,11 +1,9 @@
 /** Compiles the programs of a release with its own declarations, and with those of this version. */
 import assert from "node:assert/strict";
-import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { root } from "../../support/root.ts";
+import { root } from "../support/root.ts";
 import { compile, type CompilerError, unpack } from "./project.ts";
-
-const PATTERNS = join(import.meta.dirname, "patterns");
 
 const CONTROL = `import { connect } from "proglog";
 export const wrong: number = connect().name;
@@ -19,7 +17,6 @@ export function findBrokenPrograms(project: string, release: string): string[] {
   for (const side of ["released", "current"]) {
     const folder = join(project, side);
     unpack(release, "programs", folder);
-    cpSync(join(PATTERNS, `${release}.mts`), join(folder, "patterns.mts"));
     writeFileSync(join(folder, "control.mts"), CONTROL);
     mkdirSync(join(folder, "node_modules"));
   }
@@ -36,22 +33,9 @@ export function findBrokenPrograms(project: string, release: string): string[] {
       .map(({ code }) => code);
     assert.deepEqual(codes, ["TS2322"], `the types were not checked: ${errors[0]?.text}`);
   }
-  const invalid = released.filter(({ file }) => file.endsWith("/patterns.mts"));
-  assert.deepEqual(invalid, [], `the patterns must compile with ${release}`);
 
   const known = new Set(released.map(placeOf));
   return current.filter((error) => !known.has(placeOf(error))).map(({ text }) => text);
-}
-
-/**
- * Returns the errors of all patterns with the older compiler, and with the options of a strict library. The signatures
- * that keep stubs compiling depend on details of inference.
- */
-export function findBrokenPatterns(project: string): string[] {
-  cpSync(PATTERNS, join(project, "patterns"), { recursive: true });
-  symlinkSync(root, join(project, "node_modules", "proglog"));
-  const options = { declaration: true, exactOptionalPropertyTypes: true };
-  return compile(project, ["patterns"], "typescript", options).map(({ text }) => text);
 }
 
 function placeOf({ file, line, column, code }: CompilerError): string {

@@ -1,3 +1,0 @@
-import { testRollback } from "./rollback.ts";
-
-testRollback("0.5.0");
