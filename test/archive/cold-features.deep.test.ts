@@ -45,7 +45,7 @@ async function coldServer(
   let agent = await servers.start("data", { ...SETTINGS, nodeName: "first" });
   await using client = connect(agent.rpcAddress);
   await fill(client, agent);
-  const end = agent.replica.committedIndex;
+  const end = agent.replica.consensus.commitIndex;
   await append(agent, ...Array<string>(30).fill(LARGE));
   const folder = servers.path("data/logs/default");
   await until(
@@ -97,7 +97,7 @@ test("schemas and delayed records of cold segments need no store", async (t) => 
   await assert.rejects(client.topic("orders").produce({ value: '{"cents":"1"}' }), /cents/);
   await until(async () => (await client.delayed("orders")).count === 0);
   assert.equal((await client.topic("orders").read(0)).text(), '{"cents":1}');
-  assert.equal(agent.replica.tiering.fetches, 0);
+  assert.equal(agent.replica.log.tiering.status.fetches, 0);
 });
 
 test("finished jobs of cold segments are listed in the order of their appends", async (t) => {
@@ -119,7 +119,7 @@ test("finished jobs of cold segments are listed in the order of their appends", 
     listed.push(record.text().replace(LARGE, ""));
   }
   assert.deepEqual(listed, names.toReversed());
-  assert.ok(agent.replica.tiering.fetches > 0);
+  assert.ok(agent.replica.log.tiering.status.fetches > 0);
 });
 
 test("the reads of one subject leave room for the fetches of another", async (t) => {
@@ -144,7 +144,7 @@ test("the reads of one subject leave room for the fetches of another", async (t)
   await greedy.read((await greedy.produce({ value: "local" })).offset);
   store.hangs = false;
   assert.equal((await other.topic("small").read(0)).text(), "small");
-  assert.equal(agent.replica.tiering.fetches, subjectFetchesMax + 1);
+  assert.equal(agent.replica.log.tiering.status.fetches, subjectFetchesMax + 1);
   store.release();
   await replay;
 });
@@ -192,7 +192,7 @@ test("ListOffsets downloads only the segment with its result, also if timestamps
     using kafka = await KafkaClient.open(agent.kafkaAddress ?? "");
     const topics = [{ name: "old", partitions: [{ partitionIndex: 0, timestamp }] }];
     const answer = await kafka.ask(LIST_OFFSETS, 7, { replicaId: -1, topics });
-    return [answer.topics[0]?.partitions[0]?.offset, agent.replica.tiering.fetchedBytes];
+    return [answer.topics[0]?.partitions[0]?.offset, agent.replica.log.tiering.status.fetchedBytes];
   };
   for (const [time, expected] of [
     [2_000, -1],
@@ -232,7 +232,7 @@ test("a cold log start needs no store, and its leader epoch is unknown only afte
   assert.deepEqual(await startOf(agent, "old"), [0, 0, 1]);
   assert.deepEqual(await startOf(agent, "default"), [0, 0, 1]);
   assert.deepEqual(await startOf(agent, "table"), [0, 0, -1]);
-  assert.deepEqual([agent.replica.tiering.fetches, store.waiting], [0, 0]);
+  assert.deepEqual([agent.replica.log.tiering.status.fetches, store.waiting], [0, 0]);
 });
 
 test("an erasure is pending until no pack has its content", async (t) => {
@@ -252,7 +252,7 @@ test("an erasure is pending until no pack has its content", async (t) => {
   assert.deepEqual([isArchived(), (await client.reclaimStatus()).pendingErasures], [true, 1]);
   // A new leader does not wait for the next round of its maintenance.
   agent = await restart();
-  await until(() => agent.replica.reclaimStatus.pendingErasures === 0);
+  await until(() => agent.replica.log.retention.reclaimStatus.pendingErasures === 0);
   assert.equal(isArchived(), false);
 });
 
@@ -336,7 +336,7 @@ test("a pack that only a follower still has survives the replacement of all serv
   await until(() => votersOf(keeper) === 2);
   const values = Array.from({ length: 40 }, (_, n) => `<${n}>${LARGE}`);
   await append(first, ...values);
-  await until(() => first.replica.tiering.coldBytes > 100_000);
+  await until(() => first.replica.log.tiering.status.coldBytes > 100_000);
   // The newest entries are in its memory until then.
   await first.close();
   first = await joining("first", keeper);
@@ -355,7 +355,7 @@ test("a pack that only a follower still has survives the replacement of all serv
 
   const second = await joining("second", first);
   await until(() => votersOf(second) === 3);
-  assert.ok(second.replica.tiering.coldBytes > 0);
+  assert.ok(second.replica.log.tiering.status.coldBytes > 0);
   assert.deepEqual(await lostOn(second, "default"), []);
   // This server has evicted the entries, and reads them from the others.
   assert.deepEqual(await lostOn(first, "default"), []);
@@ -384,7 +384,7 @@ test("a new leader commits with a follower that needs a lost pack from another f
   await late.close();
   const values = Array.from({ length: 40 }, (_, n) => `<${n}>${LARGE}`);
   await append(first, ...values);
-  await until(() => first.replica.tiering.coldBytes > 100_000);
+  await until(() => first.replica.log.tiering.status.coldBytes > 100_000);
 
   // As leader, the keeper would send the entries from its own disk.
   const receive = Reflect.get(Consensus.prototype, "receive");
@@ -419,7 +419,7 @@ test("a read that finds a damaged pack makes the leader upload it again from a f
   });
   await until(() => keeper.replica.status.configuration.voters.length === 2);
   await append(first, ...Array.from({ length: 40 }, (_, n) => `<${n}>${LARGE}`));
-  await until(() => first.replica.tiering.coldBytes > 100_000);
+  await until(() => first.replica.log.tiering.status.coldBytes > 100_000);
   await first.close();
   first = await servers.start("first", { ...settings, startJoinAddrs: [keeper.gossipAddress] });
   await until(() => keeper.replica.isLeading || first.replica.isLeading);
@@ -456,7 +456,7 @@ test("an empty server neither joins nor begins a log without having read the arc
     await assert.rejects(servers.start("empty", settings), /must read .* refused/);
   }
   down.mock.restore();
-  assert.ok((await servers.start("empty", joins)).replica.tiering.coldBytes > 0);
+  assert.ok((await servers.start("empty", joins)).replica.log.tiering.status.coldBytes > 0);
 });
 
 test("a server that has not joined yet does not show its former self as a voter", async (t) => {
@@ -465,7 +465,7 @@ test("a server that has not joined yet does not show its former self as a voter"
   await first.close();
   const settings = { ...SETTINGS, nodeName: "first", startJoinAddrs: [first.gossipAddress] };
   const replaced = await servers.start("replaced", settings);
-  assert.ok(replaced.replica.tiering.coldBytes > 0);
+  assert.ok(replaced.replica.log.tiering.status.coldBytes > 0);
   await using operator = new ClusterClient(replaced.rpcAddress);
   assert.deepEqual((await operator.ask("GetStatus", {})).members, []);
 });

@@ -215,7 +215,7 @@ for (const release of ["release-0.4.0", "release-0.5.0", ...fixturesSince("0.7.0
     assert.equal(code, 0, stderr);
     await using server = await start(dataDir, settings);
     assert.deepEqual(await stateOf(server), restored);
-    assert.ok(server.replica.tiering.fetches > 0);
+    assert.ok(server.replica.log.tiering.status.fetches > 0);
     await using client = connect(server.rpcAddress);
     await client.eraseKey("people", "0");
     assert.equal((await client.topic("people").read(0)).value, null);
@@ -233,7 +233,7 @@ for (const release of ["release-0.4.0", "release-0.5.0", ...fixturesSince("0.7.0
     await until(() => second.replica.isLeading);
     await second.replica.readBarrier();
     assert.deepEqual(await stateOf(second), withoutClusterId(tiered.state));
-    assert.ok(second.replica.tiering.fetches > 0);
+    assert.ok(second.replica.log.tiering.status.fetches > 0);
     await commitOpen(second, tiered);
     await continueFeatures(second, "committed", tiered, setClock);
   });

@@ -34,8 +34,8 @@ async function fill(agent: Agent, topic: string): Promise<void> {
 
 function untilEvicted({ replica }: Agent, bytes = 100_000): Promise<void> {
   return until(
-    () => replica.tiering.coldBytes > bytes,
-    () => JSON.stringify(replica.tiering),
+    () => replica.log.tiering.status.coldBytes > bytes,
+    () => JSON.stringify(replica.log.tiering.status),
   );
 }
 
@@ -130,7 +130,9 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
   const joined = await cluster.start(3);
   await cluster.untilVoters(4);
   assert.deepEqual(await lostAt(joined), lost);
-  await until(() => cluster.agents.every(({ replica }) => replica.tiering.lostSegments === 0));
+  await until(() =>
+    cluster.agents.every(({ replica }) => replica.log.tiering.status.lostSegments === 0),
+  );
 
   const servers = new ArchivedServers(t);
   const backup = servers.path("backup");
@@ -176,7 +178,7 @@ test("a cluster gives up its emptied archive, and a server that was away follows
   leader = await cluster.untilLed();
   await cluster.start(2, { bootstrap: false });
   for (const agent of cluster.agents) {
-    await until(() => agent.replica.committedIndex >= leader.replica.committedIndex);
+    await until(() => agent.replica.consensus.commitIndex >= leader.replica.consensus.commitIndex);
     assert.deepEqual(await lostAt(agent), offsets);
     assert.match(await schemaAt(agent), /string/);
   }
@@ -192,7 +194,7 @@ test("a server gives up an archive that was deleted while it uploaded", async (t
   await untilArchived(agent);
   // An eviction that ends after the deletion would add to the records that the command has shown.
   await until(() => {
-    const { localBytes, indexBytes, limitBytes } = agent.replica.tiering;
+    const { localBytes, indexBytes, limitBytes } = agent.replica.log.tiering.status;
     return localBytes + indexBytes <= limitBytes;
   });
   const { head } = (await readHead(servers.store)) ?? assert.fail();

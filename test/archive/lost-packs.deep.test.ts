@@ -33,7 +33,9 @@ async function setUp(t: TestContext, settings: Partial<AgentConfig>) {
   const packWith = (text: string): string | undefined =>
     packs().find((name) => readFileSync(join(servers.archive, "packs", name)).includes(text));
   await until(() => packWith(`order ${COUNT - 4};`) !== undefined);
-  await until(() => settings.localBytes === undefined || agent.replica.tiering.coldBytes > 100_000);
+  await until(
+    () => settings.localBytes === undefined || agent.replica.log.tiering.status.coldBytes > 100_000,
+  );
   await untilArchived(agent);
   await agent.close();
   const joinTo = async (leader: Agent, name: string, own = settings): Promise<Agent> => {
@@ -43,7 +45,7 @@ async function setUp(t: TestContext, settings: Partial<AgentConfig>) {
     await until(
       () => joined.replica.status.configuration.voters.length > voters,
       () =>
-        `${name} is no voter: ${JSON.stringify([joined.readiness, joined.replica.status, joined.replica.tiering])}`,
+        `${name} is no voter: ${JSON.stringify([joined.readiness, joined.replica.status, joined.replica.log.tiering.status])}`,
     );
     return joined;
   };
@@ -150,7 +152,7 @@ for (const hasEarlierSchema of [true, false]) {
     await append(first, ".".repeat(10_000), ".".repeat(10_000), "short");
     const lostId = await register(first, "lost");
     await client.topic("quiet").produce({ value: "lost" });
-    const lostIndex = first.replica.committedIndex;
+    const lostIndex = first.replica.consensus.commitIndex;
     await append(first, ".".repeat(10_000), "in the tail");
     await until(async () => ((await readArchive(servers.store))?.head.packsEnd ?? 0) > lostIndex);
     await untilArchived(first);
@@ -233,9 +235,9 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
   await until(async () => (await readArchive(servers.store))?.head.lostPacks.length === 1);
   const third = await joinTo(leader, "third", PLAIN);
   assert.deepEqual(await readsOn(third), expected);
-  const { evictions } = leader.replica.tiering;
+  const { evictions } = leader.replica.log.tiering.status;
   await append(leader, ...Array<string>(40).fill(".".repeat(6_000)));
-  await until(() => leader.replica.tiering.evictions > evictions + 8);
+  await until(() => leader.replica.log.tiering.status.evictions > evictions + 8);
   freezing.mock.restore();
   for (const agent of [leader, second]) {
     await until(async () => (await readsOn(agent)).every((result) => result === "ok"));

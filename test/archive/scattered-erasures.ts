@@ -9,7 +9,6 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Agent } from "../../src/agent/index.ts";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { TestCluster } from "../support/cluster.ts";
 import { until } from "../support/until.ts";
@@ -64,7 +63,7 @@ export async function eraseScattered(
   for (let at = 0; at < 3; at++) await cluster.start(at);
   await cluster.untilVoters(3);
   const leader = await cluster.untilLed();
-  const replica = replicaBehind(leader.replica);
+  const replica = leader.replica;
   const isSmall = crowdedRanges !== undefined;
   if (isSmall) replica.forgetter.crowdedRanges = crowdedRanges;
   await using client = connect(`ipv4:${leader.rpcAddress}`, {
@@ -111,7 +110,7 @@ export async function eraseScattered(
   const returnedAtMs = performance.now();
   await cluster.start(awayAt);
   const { commitIndex } = replica.status;
-  const logs = cluster.agents.map((agent) => replicaBehind(agent.replica).log);
+  const logs = cluster.agents.map((agent) => agent.replica.log);
   await until(() => logs.every(({ committedTopics }) => committedTopics.index >= commitIndex));
   if (isSmall) for (const { retention } of logs) await retention.reclaim.run();
   const left = (): string[] => [cluster.folder, archive].flatMap((each) => filesWith(each, SECRET));

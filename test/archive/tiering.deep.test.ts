@@ -70,13 +70,13 @@ test("cold records", async (t) => {
   const whole = await digestBy("grpc", agent, "old");
   assert.equal(whole.count, RECORDS);
   await restart();
-  await until(() => agent.replica.tiering.coldBytes > 1.3 * RECORDS * 4_000);
+  await until(() => agent.replica.log.tiering.status.coldBytes > 1.3 * RECORDS * 4_000);
 
   for (const name of NAMES) {
     await t.test(`are the same for the reader ${name}`, async () => {
       await restart();
       assert.deepEqual(await digestBy(name, agent, "old"), whole);
-      assert.ok(agent.replica.tiering.fetches > 0);
+      assert.ok(agent.replica.log.tiering.status.fetches > 0);
     });
   }
 

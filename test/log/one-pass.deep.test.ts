@@ -89,7 +89,11 @@ test("readers of a topic with interleaved partitions", { skip }, async (t) => {
   );
 
   await sharesPasses("compaction", async () => {
-    await agent.replica.changeTopic({ kind: "set", name: "first", settings: COMPACT_AT_ONCE });
+    await agent.replica.appends.changeTopic({
+      kind: "set",
+      name: "first",
+      settings: COMPACT_AT_ONCE,
+    });
     for (const partition of partitions) {
       await heard.told("compaction.finished", (fields) => fields["partition"] === partition);
     }

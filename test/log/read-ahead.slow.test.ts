@@ -113,12 +113,12 @@ test("a segment that cannot be read ahead is read again", async () => {
 test("a repeated search for a segment reads no `.side` file, unless the first one was misled", async () => {
   for (const isMisled of [false, true]) {
     const { disk, log } = await spread();
-    const id = log.engine.topics.named("small")?.partitions[0];
+    const id = log.storage.topics.named("small")?.partitions[0];
     assert.ok(id !== undefined);
     const sideReads = async (): Promise<number> => {
       let reads = 0;
       disk.onCall = ({ path }) => void (reads += Number(path.endsWith(".side")));
-      const batches = await log.engine
+      const batches = await log.storage
         .partition(id)
         .readBatches(7, { maxBytes: 1, limitOffset: RECORDS });
       assert.deepEqual(batches.map(offsetsOf), [{ from: 7, to: 8 }]);

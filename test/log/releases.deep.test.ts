@@ -141,7 +141,7 @@ for (const release of fixturesSince("0.2.0")) {
       // The result of a merge is local.
       if (!isMerged) {
         assert.equal(
-          server.replica.tiering.fetches > 0,
+          server.replica.log.tiering.status.fetches > 0,
           name === "tiered",
           "cold records were read",
         );

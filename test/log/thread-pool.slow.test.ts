@@ -52,7 +52,7 @@ test("appends, rolls, votes and truncations complete while every other kind of c
   const others = {
     default: log.read(0),
     topic: log.topic("orders").read(0),
-    entries: log.engine.readEntries(1, { maxBytes: 1 }),
+    entries: log.storage.entries.read(1, { maxBytes: 1 }),
     zlib: inflateWhole(gzipSync(randomBytes(10_000)), 10_000),
     password: saltedPassword("SCRAM-SHA-256", "secret", { salt: randomBytes(8), iterations: 1 }),
     lookup: resolveHost("localhost"),
@@ -67,9 +67,9 @@ test("appends, rolls, votes and truncations complete while every other kind of c
   const all = Object.entries(others).map(([name, call]) => call.then(() => completed.push(name)));
   try {
     for (let n = 0; n < 5; n++) await append();
-    await log.engine.saveHardState({ ...log.engine.hardState, term: 2 });
+    await log.storage.saveHardState({ ...log.storage.hardState, term: 2 });
     assert.equal(completed.join(), "");
-    await log.engine.truncateBack(log.engine.lastIndex - 1);
+    await log.storage.truncation.removeFrom(log.storage.lastIndex - 1);
     assert.ok(!completed.includes("default"));
   } finally {
     release();

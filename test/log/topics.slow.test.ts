@@ -21,7 +21,6 @@ import {
   encodeRemovals,
   ENTRY_TYPE,
   offsetsOf,
-  realLogOf,
 } from "../../src/storage/log/index.ts";
 import type { Log, Partition, SideState } from "../../src/storage/log/index.ts";
 import { Appender } from "../../src/storage/log/appender.ts";
@@ -379,18 +378,18 @@ test("the topics stay complete if the disk is too full for the new segment of an
   const opened = await openWithOrders();
   await using log = opened.log;
   await log.topic("orders", { partition: 0 }).erase(0);
-  const restore = t.mock.method(log.engine.topics, "restore");
+  const restore = t.mock.method(log.storage.topics, "restore");
   const fault = opened.disk.inject(
     { kind: "write", path: ".side.tmp", always: true },
     { error: "ENOSPC" },
   );
   await log.reclaim();
-  assert.equal(log.engine.segmentCount, 1);
+  assert.equal(log.storage.entries.segmentCount, 1);
   // A leader has nothing to write meanwhile, so it would decide appends from the incomplete table.
   assert.equal(restore.mock.callCount(), 0);
   fault.remove();
   await log.reclaim();
-  assert.equal(log.engine.segmentCount, 2);
+  assert.equal(log.storage.entries.segmentCount, 2);
   assert.deepEqual(await log.topic("orders", { partition: 0 }).append([{ value: "next" }]), {
     baseOffset: 1,
   });
@@ -420,7 +419,7 @@ test("retention continues after a pass that ends just after a full disk", async 
   const opened = await openWithOrders();
   await using log = opened.log;
   const after = t.mock.fn(() => () => undefined);
-  const writer = new EmbeddedWriter(realLogOf(log.engine), { ...systemClock, after });
+  const writer = new EmbeddedWriter(log.storage, { ...systemClock, after });
   const retention = new EmbeddedRetention(writer, { retentionBytes: 0, retentionMs: 0 });
   atNextScan(t, () => retention.schedule());
   opened.disk.inject({ kind: "write", path: ".log", always: true }, { error: "ENOSPC" });

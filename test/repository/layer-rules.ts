@@ -134,7 +134,7 @@ export const LOG_ORDER: readonly string[] = `
   segment directory cold read appender.ts parts.ts
   replace sparse copy
   reclaim tiering retention recovery repair
-  jobs.ts log.ts released-log.ts index.ts testing
+  jobs.ts log.ts index.ts testing
 `
   .trim()
   .split(/\s+/);

@@ -23,8 +23,8 @@ test("deleted records stay until they are archived, also across a restart", asyn
   renameSync(servers.archive, servers.path("away"));
   writeFileSync(servers.archive, "");
   await append(first, ...VALUES);
-  const index = first.replica.committedIndex;
-  await first.replica.deleteBefore(VALUES.length);
+  const index = first.replica.consensus.commitIndex;
+  await first.replica.retention.removeBefore(DEFAULT_TARGET, VALUES.length);
   await first.close();
 
   const heard = hearing();
@@ -37,7 +37,7 @@ test("deleted records stay until they are archived, also across a restart", asyn
   const target = { kind: "index", index } as const;
   await restoreDataDirectory({ store: servers.store, dataDir: servers.path("b"), target });
   assert.deepEqual(await valuesOf(await servers.start("b", { archive: "" })), VALUES);
-  await until(() => second.replica.sizeBytes < sizeBytes, "the hold has not ended");
+  await until(() => second.replica.log.entries.sizeBytes < sizeBytes, "the hold has not ended");
 });
 
 test("a single server repairs its log from the archive", async (t) => {

@@ -314,7 +314,7 @@ describe("the jobs of an archive", () => {
     await using client = connect(agent.rpcAddress);
     const valueOf = (offset: number): Buffer => Buffer.alloc(200_000, offset);
     for (let at = 0; at < 60; at++) await client.produce({ value: valueOf(at) });
-    await until(() => agent.replica.tiering.coldSegments >= 2);
+    await until(() => agent.replica.log.tiering.status.coldSegments >= 2);
     let count = 0;
     for await (const { value } of client.records()) {
       assert.ok(value && valueOf(count++).equals(value));

@@ -15,6 +15,7 @@ import {
   listLastPack,
   NO_OWNER,
   planRestore,
+  raiseToBaseLevel,
   readView,
   restoreBehindLosses,
   restoreLog,
@@ -344,8 +345,8 @@ export async function nameRestored(
   await using data = await openDataLog({ ...settings, nodeName: "", clusterName: "" }, options);
   const { directory, log } = data;
   const [only, ...others] = membersOf(log.hardState.configuration);
-  // Keep the current server and cluster names in two cases. If the cluster has other members, an older release has
-  // already run on this directory without renaming it, and those members rely on the current names. If there is no
+  // Keep the current server and cluster names in two cases. If the stored configuration has other members, a server
+  // has already run on this directory without renaming it, and those members rely on the current names. If there is no
   // cluster id, the directory was filled by `prepareJoin` instead of a restore.
   if (others.length > 0 || directory.meta.clusterId === "") {
     await directory.name(directory.meta);
@@ -431,5 +432,6 @@ async function makeOnlyVoter({ log, directory }: DataLog, { view }: RestorePlan)
   // A log with a lineage already names the cluster that wrote its last entries.
   const formerIds = log.control.lineage === undefined ? [firstOwner, owner] : [owner];
   await recoverAlone(log, { name, replicaId }, systemClock.now(), { clusterId, formerIds });
+  raiseToBaseLevel(log, systemClock.now());
   await abortOpenTransactions(log, systemClock.now());
 }

@@ -6,13 +6,7 @@
  * omitted entries created the registry, or imported a schema with a higher id. So the restore reserves an id above
  * every id in the archive.
  */
-import {
-  appendTo,
-  ArchivedBatches,
-  raiseLevel,
-  stateAtEnd,
-  undefinedIfUnreadable,
-} from "#storage/archive";
+import { appendTo, ArchivedBatches, stateAtEnd, undefinedIfUnreadable } from "#storage/archive";
 import type { CommandOptions, RestorePlan } from "#storage/archive";
 import {
   encodeBatch,
@@ -29,7 +23,7 @@ import { highestIdIn, recordReserving } from "#schemas/registry";
 
 export interface SchemaIdOptions extends CommandOptions {
   readonly plan: RestorePlan;
-  /** The restored log. It must already be in a new Raft term, with this server as the only voter. */
+  /** The restored log. It must already be at `BASE_LEVEL` and in a new Raft term, with this server as the only voter. */
   readonly log: Log;
 }
 
@@ -52,13 +46,9 @@ export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean
   return (isDamaged || !isSame) && reserve(options, end.topics);
 }
 
-/**
- * Reserves a schema id after a restore has skipped unreadable entries, which may have registered schemas. Does nothing
- * if the log's feature level is below `SCHEMAS_LEVEL`, because the entries are then assumed to contain no schemas.
- */
+/** Reserves a schema id after a restore has skipped unreadable entries, which may have registered schemas. */
 export function reserveLostIds(options: SchemaIdOptions): Promise<boolean> {
-  const { control, topics } = options.log;
-  return control.featureLevel < SCHEMAS_LEVEL ? Promise.resolve(false) : reserve(options, topics);
+  return reserve(options, options.log.topics);
 }
 
 /**
@@ -72,7 +62,6 @@ async function reserve(options: SchemaIdOptions, latest: TopicTable): Promise<bo
   const record = recordReserving(await highestId(options, latest));
   if (record === undefined) return false;
   const nowMs = systemClock.now();
-  raiseLevel(log, nowMs, SCHEMAS_LEVEL);
   if (registryIn(topics) === undefined) {
     const topic = { name: SCHEMAS_TOPIC, partitions: 1, settings: SCHEMAS_TOPIC_SETTINGS };
     appendTo(log, nowMs, ENTRY_TYPE.topic, encodeTopicChange({ kind: "create", ...topic }));

@@ -35,8 +35,8 @@ test("a server with cold segments", async (t) => {
   await append(first, ...VALUES);
   await untilArchived(first);
   await until(
-    () => first.replica.tiering.localBytes <= TIERED.localBytes,
-    () => JSON.stringify([first.replica.tiering, first.archiveStatus()]),
+    () => first.replica.log.tiering.status.localBytes <= TIERED.localBytes,
+    () => JSON.stringify([first.replica.log.tiering.status, first.archiveStatus()]),
   );
   await first.close();
   const copyOfArchive = (name: string): string => {
@@ -115,7 +115,7 @@ test("a server with cold segments", async (t) => {
       /--local-bytes 0/,
     );
     const agent = await servers.start("left", { archive });
-    await until(() => agent.replica.tiering.coldBytes === 0);
+    await until(() => agent.replica.log.tiering.status.coldBytes === 0);
     await agent.close();
     await using moved = await servers.start("left", { archive: servers.path("own-archive") });
     assert.deepEqual(await valuesOf(moved), VALUES);
@@ -145,7 +145,7 @@ test("a server with cold segments", async (t) => {
     assertSmall("taken");
     const agent = await servers.start("taken", { archive });
     await until(
-      () => agent.replica.tiering.coldBytes === 0,
+      () => agent.replica.log.tiering.status.coldBytes === 0,
       () => "segments stay cold without local-bytes",
     );
     await agent.close();
@@ -204,10 +204,12 @@ test("a server with cold segments", async (t) => {
       () => second.replica.status.configuration.voters.length === 2,
       () => "the new server has no vote",
     );
-    assert.equal(leader.replica.tiering.fetchedBytes, 0);
-    assert.ok(second.replica.tiering.coldBytes >= leader.replica.tiering.coldBytes);
-    assert.equal(second.replica.tiering.evictions, 0);
+    assert.equal(leader.replica.log.tiering.status.fetchedBytes, 0);
+    assert.ok(
+      second.replica.log.tiering.status.coldBytes >= leader.replica.log.tiering.status.coldBytes,
+    );
+    assert.equal(second.replica.log.tiering.status.evictions, 0);
     assert.deepEqual(await valuesOf(second), VALUES);
-    assert.ok([second, leader].some(({ replica }) => replica.tiering.fetchedBytes > 0));
+    assert.ok([second, leader].some(({ replica }) => replica.log.tiering.status.fetchedBytes > 0));
   });
 });

@@ -9,7 +9,6 @@ import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
 import { openDataDirectory } from "../../storage/log/directory/data-directory.ts";
 import { Log } from "../../storage/log/log.ts";
-import { realLogOf } from "../../storage/log/released-log.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
@@ -142,13 +141,13 @@ test("uncommitted records can be truncated after a retention pass; committed one
       await log.append([{ value: encode("a") }]);
       await log.append([{ value: encode("b") }]);
       clock.advance(baseLimits.retentionIntervalMs);
-      for (let turn = 0; turn < 100 && log.engine.lastIndex === 2; turn++) {
+      for (let turn = 0; turn < 100 && log.storage.lastIndex === 2; turn++) {
         await new Promise((resolve) => setImmediate(resolve));
       }
-      assert.equal(log.engine.lastIndex, 3, "the retention rule is a separate entry");
+      assert.equal(log.storage.lastIndex, 3, "the retention rule is a separate entry");
       await log.truncateBack(1);
       assert.deepEqual(await valuesOf(log), ["a"]);
-      log.engine.setCommitIndex(log.engine.lastIndex);
+      log.storage.setCommitIndex(log.storage.lastIndex);
       await log.append([{ value: encode("c") }]);
       await log.close();
       const again = await openLog(directory, { freeBytesMin: 0 });
@@ -178,7 +177,7 @@ test("a reset log starts at offset 0, and a removed one leaves no files", () =>
     assert.deepEqual([log.lowestOffset, log.nextOffset], [0, 0]);
     const asNew = [{ fromIndex: 0, term: 0 }];
     assert.deepEqual(
-      await log.engine.termRuns(),
+      await log.storage.entries.termRuns(),
       asNew,
       "the terms equal those of a new log, so that other servers can replicate it",
     );
@@ -248,7 +247,7 @@ test("a reader returns the bytes of all batches", () =>
 test("the next page is read ahead; an early end waits for it, and its error is thrown in order", () =>
   withLog(async (log) => {
     for (let i = 0; i < 4; i++) await log.append([{ value: encode(`value ${i}`) }]);
-    const { records } = realLogOf(log.engine);
+    const { records } = log.storage;
     const read = records.readBatches.bind(records);
     let reads = 0;
     let pending = 0;
@@ -404,10 +403,10 @@ test("a log with idempotent producers is refused, because their table would be l
 test("a log with other replicas is refused, because its entries would conflict with theirs", () =>
   withLog(async (log, directory) => {
     await log.append([{ value: encode("a") }]);
-    const { hardState } = log.engine;
+    const { hardState } = log.storage;
     const learners = [{ replicaId: 7, name: "other" }];
     const configuration = { ...hardState.configuration, learners };
-    await log.engine.saveHardState({ ...hardState, configuration });
+    await log.storage.saveHardState({ ...hardState, configuration });
     await log.close();
     await assert.rejects(openLog(directory), {
       code: "CONFIGURATION",

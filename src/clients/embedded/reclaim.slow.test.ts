@@ -60,7 +60,10 @@ test("a deletion ends the rewriting of a segment that is no longer needed, and s
     await log.truncateFront(150);
     await untilRewriting(directory);
     await log.deleteTopic("kept");
-    assert.ok(log.engine.firstIndex > 100, `the log starts at ${log.engine.firstIndex}`);
+    assert.ok(
+      log.storage.entries.firstIndex > 100,
+      `the log starts at ${log.storage.entries.firstIndex}`,
+    );
     await fill(log.topic("other"), 1);
     await fill(log, 100);
     await log.truncateFront(log.nextOffset);
@@ -75,9 +78,9 @@ test("a deletion ends the rewriting of a segment that is no longer needed, and s
 
 /** What `truncateBack` does until the process ends. */
 async function endWithinTruncateBack(log: EmbeddedLog, offset: number): Promise<void> {
-  const entry = await log.engine.entryAt(offset);
-  await log.engine.saveDeletions();
-  await log.engine.truncateBack(entry?.index as number);
+  const entry = await log.storage.records.entryAt(offset);
+  await log.storage.truncation.saveDeletions();
+  await log.storage.truncation.removeFrom(entry?.index as number);
   await log.close();
 }
 
@@ -87,7 +90,7 @@ test("after a crash within truncateBack, deleted records stay deleted, in the fi
     await log.topic("kept").append([RECORD]);
     await fill(log, 100);
     await log.truncateFront(40);
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
     assert.ok(log.engine.reclaimStatus.reclaimedBytes > 30_000);
     await endWithinTruncateBack(log, 50);
     await using again = await openLog(directory, OPTIONS);
@@ -101,15 +104,15 @@ test("after a crash within truncateBack, deleted records stay deleted, in later 
   withDirectory(async (directory) => {
     const log = await openLog(directory, OPTIONS);
     await fill(log, 5);
-    while (log.engine.segmentCount < 2) await log.topic("kept").append([RECORD]);
+    while (log.storage.entries.segmentCount < 2) await log.topic("kept").append([RECORD]);
     await log.createTopic("deleted");
-    while (log.engine.segmentCount < 3) await log.append([RECORD]);
+    while (log.storage.entries.segmentCount < 3) await log.append([RECORD]);
     const third = log.nextOffset;
     await fill(log, 20);
     await log.truncateFront(third + 1);
     await log.topic("kept").truncateFront(3);
     await log.deleteTopic("deleted");
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
     const kept = await offsetsOf(log.topic("kept"));
     await endWithinTruncateBack(log, third + 10);
     await using again = await openLog(directory, OPTIONS);
@@ -128,6 +131,6 @@ test("`reclaim()` does not pause between the parts of a segment", () =>
     await fill(log, 200);
     await log.truncateFront(150);
     await untilRewriting(directory);
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
     assert.ok(log.engine.reclaimStatus.reclaimedBytes > 100_000);
   }));

@@ -79,7 +79,7 @@ export abstract class EmbeddedRecords {
   readonly #find: () => DurableRecords;
   readonly #of: TopicPartition;
 
-  /** `find` returns the partition's current records. It may throw `UNKNOWN_LOG`. */
+  /** @internal `find` returns the partition's current records. It may throw `UNKNOWN_LOG`. */
   constructor(
     writer: EmbeddedWriter,
     find: () => DurableRecords,

@@ -38,7 +38,7 @@ async function overfullLog(t: TestContext): Promise<Rig> {
 test("a pass of retention during a truncation of the engine is repeated later", async (t) => {
   const { log, disk, pass, loop } = await overfullLog(t);
   const cutting = disk.hold({ kind: "truncate", path: /\.log$/ });
-  const truncated = log.engine.truncateBack(log.engine.lastIndex);
+  const truncated = log.storage.truncation.removeFrom(log.storage.lastIndex);
   await cutting.arrived;
   await pass();
   cutting.release();
@@ -67,7 +67,7 @@ test("a deletion of segments ends with `CLOSED` when the engine is closed meanwh
   const deleted = log.truncateFront(25);
   await deleting.arrived;
   // This waits for the running deletion.
-  const closed = log.engine.close();
+  const closed = log.storage.close();
   await nextTurn();
   deleting.release();
   await assert.rejects(deleted, { code: "CLOSED" });

@@ -41,10 +41,7 @@ export class EmbeddedRetention {
     await this.deleteSegmentsBefore(start);
   }
 
-  /**
-   * Deletes the segments below `start`, which must already be durable. Segments that the application has pinned with a
-   * `Hold` (through `EmbeddedLog.engine`) are left for a later call.
-   */
+  /** Deletes the segments below `start`, which must already be durable. Each call of `startAt` deletes only some. */
   async deleteSegmentsBefore(start: LogStart): Promise<void> {
     for (let before = Infinity; before > 0;) {
       const left = await this.#writer.log.retention.startAt(start);

@@ -9,7 +9,6 @@ import { hearing } from "../../../test/support/heard.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
-import { realLogOf } from "#storage/log";
 import type { EmbeddedRecords } from "./records.ts";
 
 /** Small segments, and nothing in memory, so that reads use the files. */
@@ -58,7 +57,7 @@ test("the first append creates a topic, which has its own offsets and is there a
       { baseOffset: 0 },
       { baseOffset: 3 },
     ]);
-    assert.equal(log.engine.commitIndex, 0, "only servers commit");
+    assert.equal(log.storage.commitIndex, 0, "only servers commit");
     await log.close();
     await using again = await openLog(directory, { freeBytesMin: 0 });
     assert.deepEqual(again.topics(), ["orders", "stock"]);
@@ -97,7 +96,7 @@ test("a rise of the feature level is logged once", async () => {
 test("invalid changes of topics are refused and append nothing", () =>
   withLog(async (log) => {
     await log.createTopic("orders");
-    const { lastIndex } = log.engine;
+    const { lastIndex } = log.storage;
     const refused: [string, Promise<unknown>][] = [
       ["TOPIC_EXISTS", log.createTopic("orders")],
       ["INVALID_ARGUMENT", log.createTopic("default")],
@@ -117,7 +116,7 @@ test("invalid changes of topics are refused and append nothing", () =>
     for (const [code, each] of refused) await assert.rejects(each, { code });
     assert.throws(() => log.topic("two words"), { code: "INVALID_ARGUMENT" });
     assert.throws(() => log.topic("default", { partition: 1 }), { code: "UNKNOWN_LOG" });
-    assert.equal(log.engine.lastIndex, lastIndex);
+    assert.equal(log.storage.lastIndex, lastIndex);
   }));
 
 test("the front of a topic is truncated alone, and segments that no topic needs are deleted", () =>
@@ -126,14 +125,17 @@ test("the front of a topic is truncated alone, and segments that no topic needs 
     const stock = log.topic("stock");
     await put(stock, "kept");
     await fill(orders);
-    const { segmentCount } = log.engine;
+    const { segmentCount } = log.storage.entries;
     await orders.truncateFront(95);
     assert.equal(orders.lowestOffset, 95);
     await assert.rejects(orders.read(94), { code: "OFFSET_OUT_OF_RANGE" });
     assert.deepEqual(await valuesOf(stock), ["kept"]);
-    assert.equal(log.engine.segmentCount, segmentCount);
+    assert.equal(log.storage.entries.segmentCount, segmentCount);
     await log.deleteTopic("stock");
-    assert.ok(log.engine.segmentCount < 4, `${log.engine.segmentCount} of ${segmentCount}`);
+    assert.ok(
+      log.storage.entries.segmentCount < 4,
+      `${log.storage.entries.segmentCount} of ${segmentCount}`,
+    );
     await log.close();
     await using again = await openLog(directory, SMALL);
     assert.equal((await valuesOf(again.topic("orders"))).length, 5);
@@ -144,9 +146,9 @@ test("the records of topics keep their segments when the front of the log is tru
     await fill(log);
     await put(log.topic("orders"), "kept");
     await fill(log);
-    const { segmentCount } = log.engine;
+    const { segmentCount } = log.storage.entries;
     await log.truncateFront(200);
-    assert.ok(log.engine.segmentCount < segmentCount);
+    assert.ok(log.storage.entries.segmentCount < segmentCount);
     assert.deepEqual(await valuesOf(log.topic("orders")), ["kept"]);
   }, SMALL));
 
@@ -158,7 +160,7 @@ test("a truncated end takes the later records and topics with it, but no deletio
     await put(log.topic("later"), "e");
     await log.topic("orders").truncateFront(1);
     await log.deleteTopic("deleted");
-    const { truncation } = realLogOf(log.engine);
+    const { truncation } = log.storage;
     const cut = truncation.removeFrom.bind(truncation);
     let appended: Promise<unknown> = Promise.resolve();
     truncation.removeFrom = async (...call) => {
@@ -183,11 +185,11 @@ test("after a crash within a truncation, records of deleted segments are not exp
     const orders = log.topic("orders");
     await fill(orders);
     await put(log, "x");
-    const { lastIndex } = log.engine;
+    const { lastIndex } = log.storage;
     await orders.truncateFront(90);
     // What `truncateBack` does first.
-    await log.engine.saveDeletions();
-    await log.engine.truncateBack(lastIndex);
+    await log.storage.truncation.saveDeletions();
+    await log.storage.truncation.removeFrom(lastIndex);
     await log.close();
     await using again = await openLog(directory, SMALL);
     assert.equal(again.topic("orders").lowestOffset, 90);
@@ -202,7 +204,7 @@ test("a reset log has no topics, and keeps the records of new ones", () =>
     await log.deleteTopic("orders");
     await log.reset();
     assert.deepEqual(log.topics(), []);
-    assert.equal(log.engine.control.featureLevel, 0, "older versions can open it");
+    assert.equal(log.storage.control.featureLevel, 0, "older versions can open it");
     await put(log.topic("orders"), "new");
     await fill(log);
     await log.truncateFront(100);

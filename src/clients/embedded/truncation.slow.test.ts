@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultDisk } from "../../../sim/disk/index.ts";
 import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
-import { encodeRemovals, realLogOf } from "#storage/log";
+import { encodeRemovals } from "#storage/log";
 import { type EmbeddedLog, openLog } from "./open-log.ts";
 
 const DELETIONS = "/data/logs/default/deletions.side";
@@ -70,7 +70,7 @@ for (const [kind, error] of [
         .truncateBack(MISTAKE)
         .catch((thrown: unknown) => assert.ok(thrown instanceof ProglogError));
       fault.remove();
-      if (log.engine.failure !== undefined) {
+      if (log.storage.failure !== undefined) {
         await assert.rejects(log.read(SECRET));
         await log.close();
         log = await open(disk);
@@ -87,7 +87,7 @@ for (const [kind, error] of [
 
 test("a deletions.side that an earlier release left behind deletes no newer topic", async () => {
   const { disk, log } = await withDeletions();
-  await log.engine.saveDeletions();
+  await log.storage.truncation.saveDeletions();
   await log.topic("invoices").append([{ value: "paid" }]);
   await log.close();
   await using again = await open(disk);
@@ -96,7 +96,7 @@ test("a deletions.side that an earlier release left behind deletes no newer topi
 
 test("a log does not open without the content of its deletions.side", async () => {
   const { disk, log } = await withDeletions();
-  await log.engine.saveDeletions();
+  await log.storage.truncation.saveDeletions();
   await log.close();
   const fault = disk.inject({ kind: "read", path: DELETIONS, always: true }, { error: "EIO" });
   await assert.rejects(open(disk), { code: "STORAGE_FAILED" });
@@ -112,7 +112,7 @@ test("a rewrite from before a reset does not touch the new segment of the same n
   for (let n = 0; n < 4; n++) await log.topic("scratch").append([{ value: "x".repeat(1_200) }]);
   await log.deleteTopic("scratch");
   const hold = disk.hold({ kind: "write", path: /0001\..*rewrite\.tmp$/, nth: 2 });
-  const oldRewrite = log.engine.reclaim().catch(() => undefined);
+  const oldRewrite = log.storage.retention.reclaim.run().catch(() => undefined);
   await hold.arrived;
   await log.reset();
   for (const value of ["kept", "erased"]) await log.append([{ value }]);
@@ -123,7 +123,7 @@ test("a rewrite from before a reset does not touch the new segment of the same n
   install.release();
   hold.release();
   await Promise.all([oldRewrite, erasure]);
-  assert.deepEqual([...(await log.engine.verify())], []);
+  assert.deepEqual([...(await log.storage.repairs.verify())], []);
   assert.equal((await log.read(0)).text(), "kept");
 });
 
@@ -152,12 +152,12 @@ test("a failed fsync in a truncation stops a log with relaxed fsync", async () =
   await log.append([{ value: "a mistake" }]);
   disk.inject({ kind: "sync", path: ".log" }, { error: "EIO" });
   await assert.rejects(log.truncateBack(0));
-  assert.equal(log.engine.failure?.code, "STORAGE_FAILED");
+  assert.equal(log.storage.failure?.code, "STORAGE_FAILED");
 });
 
 /** Forgets all erasures, as a log does whose table is full. */
 async function forget(log: EmbeddedLog): Promise<void> {
-  const engine = realLogOf(log.engine);
+  const engine = log.storage;
   engine.append({
     index: engine.lastIndex + 1,
     term: engine.hardState.term,
@@ -172,7 +172,7 @@ async function forget(log: EmbeddedLog): Promise<void> {
 
 /** The values that an archive would get, in the order of `values`. */
 async function archived(log: EmbeddedLog, values: readonly string[]): Promise<string[]> {
-  const engine = realLogOf(log.engine);
+  const engine = log.storage;
   engine.setCommitIndex(engine.lastIndex);
   const entries = [];
   while (entries.length < engine.lastIndex) {
@@ -213,9 +213,9 @@ for (const { steps, keeps } of HISTORIES) {
       };
       for (const step of steps.split(" ")) await actions[step]?.();
       if (isInterrupted) {
-        const entry = await log.engine.entryAt(1);
-        await log.engine.saveDeletions();
-        await log.engine.truncateBack(entry?.index ?? assert.fail());
+        const entry = await log.storage.records.entryAt(1);
+        await log.storage.truncation.saveDeletions();
+        await log.storage.truncation.removeFrom(entry?.index ?? assert.fail());
         await log.close();
         log = await open(disk);
       } else {
@@ -233,12 +233,12 @@ test("a new topic does not inherit the erasures of one that a truncation has rem
   for (let n = 0; n < 4; n++) await log.append([{ value: "a mistake" }]);
   await log.topic("removed").append([{ value: "personal data" }]);
   await log.topic("removed").erase(0);
-  const { id } = log.engine.topics.named("removed") ?? assert.fail();
+  const { id } = log.storage.topics.named("removed") ?? assert.fail();
   await log.truncateBack(0);
 
   await log.createTopic("first");
-  while (log.engine.lastIndex < id - 1) await log.append([{ value: "filler" }]);
+  while (log.storage.lastIndex < id - 1) await log.append([{ value: "filler" }]);
   await log.topic("new").append([{ value: "kept" }]);
-  assert.equal(log.engine.topics.named("new")?.id, id);
+  assert.equal(log.storage.topics.named("new")?.id, id);
   assert.equal((await log.topic("new").read(0)).text(), "kept");
 });

@@ -57,7 +57,7 @@ export {
   abortOpenTransactions,
   appendLaterErasures,
   appendTo,
-  raiseLevel,
+  raiseToBaseLevel,
 } from "./restore/later-erasures.ts";
 export { checkPacksListed, verifyArchive } from "./restore/verify.ts";
 export { type LossReport, restoreBehindLosses } from "./restore/behind-losses.ts";

@@ -25,8 +25,7 @@ export const forgettingBusyPauseMs = 500;
 export const forgottenFractionMin = 0.1;
 /**
  * How long a new erasure waits for room in a full erasure table. Room becomes available once the archive has applied
- * earlier erasures, whose ranges can then be dropped. The wait is shorter than the 30 s timeout of version 0.3.0
- * clients.
+ * earlier erasures, whose ranges can then be dropped.
  */
 export const forgettingWaitMsMax = 20_000;
 /**

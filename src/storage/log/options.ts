@@ -99,7 +99,7 @@ export interface LogOptions {
   readonly reclaimBytesPerSecond?: number;
   /**
    * Whether sealed segments with many small batches are rewritten in the order of their partitions, which speeds up
-   * reads of one partition. This requires feature level 7. If false, segments that are already sorted stay readable.
+   * reads of one partition. If false, segments that are already sorted stay readable.
    * @defaultValue true
    */
   readonly sortSegments?: boolean;

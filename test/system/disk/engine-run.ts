@@ -70,7 +70,7 @@ export class EngineRun {
    */
   async verify(extent: "new" | "all" = "new"): Promise<void> {
     await using log = await openLog(this.directory, { freeBytesMin: 0, scrubBytesPerSecond: 0 });
-    assert.deepEqual(log.engine.recovery.damage, [], "no damage is reported");
+    assert.deepEqual(log.storage.repairs.recovery.damage, [], "no damage is reported");
     assert.ok(log.nextOffset >= this.#journal.length, "every acknowledged offset exists");
     assert.ok(log.nextOffset >= this.#seen.length, "every offset that was read exists");
     let offset = extent === "all" ? 0 : this.#seen.length;

@@ -76,7 +76,7 @@ async function pass(log: EmbeddedLog, signal: AbortSignal): Promise<void> {
     say("kept", kept.nextOffset);
     await passing.truncateFront(passing.nextOffset);
     commit(log);
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
   }
 }
 

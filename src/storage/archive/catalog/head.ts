@@ -58,21 +58,17 @@ export interface HeadSummary {
   readonly owner: string;
   /**
    * The short id of the first owner, once the archive has been taken over. A restore needs it for the log's lineage,
-   * because no entry names the cluster that created the log. Releases up to 0.7.0 ignore and clear it.
+   * because no entry names the cluster that created the log. Heads written by releases up to 0.7.0 lack it.
    */
   readonly firstOwner?: string | undefined;
   /**
    * Whether the archive may hold the only copy of some entries, because servers may have evicted them from their disks.
-   * Releases without tiered storage reject a `head` that has this flag.
    */
   readonly isOnlyCopy: boolean;
   /**
    * Whether the archive is protected from automatic take-over by a starting server. The starting server must then first
    * probe whether the owner is still running (see `presence.ts`). An owner sets this flag if it runs without
    * `archive-restore`.
-   *
-   * Releases up to 0.4.0 do not respond to the probe. They are never probed, however, because they always write this
-   * flag as false.
    */
   readonly isReserved: boolean;
 }

@@ -84,16 +84,11 @@ export const TAIL_PREFIX = "tail/";
 
 const MAGIC = 0x52414c50; // "PLAR"
 const VERSION = 1;
-/**
- * Sparse packs use separate kind codes. A release that predates sparse packs therefore rejects them, whatever feature
- * level the footer states.
- */
 const KIND = { pack: 0, tail: 1, sparse: 2, sparseWithLost: 3 } as const;
 /**
  * Shifts a section size left by one byte, so that it can share a u32 with a one-byte field. The size of `copies` shares
- * a u32 with the kind, and the size of `runs` shares one with the version. Older releases read that whole u32 as the
- * version, and therefore reject sorted packs. The sizes of the sections before `copies` are stored consecutively at
- * `AT.sections`.
+ * a u32 with the kind, and the size of `runs` shares one with the version. The sizes of the sections before `copies`
+ * are stored consecutively at `AT.sections`.
  */
 const SIZE_FACTOR = 256;
 export const RUNS_BYTES_MAX: number = 2 ** 24 - 1;

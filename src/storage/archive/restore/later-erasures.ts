@@ -1,5 +1,5 @@
 /** After the archived entries are restored, appends entries that apply later erasures and abort open transactions. */
-import { DEFAULT_TOPIC_ID, ENTRY_TYPE, hasCode, ProglogError, putU32, TOPICS_LEVEL } from "#base";
+import { BASE_LEVEL, DEFAULT_TOPIC_ID, ENTRY_TYPE, hasCode, ProglogError, putU32 } from "#base";
 import type { EntryType, Observer } from "#base";
 import {
   encodeEnd,
@@ -22,7 +22,7 @@ import type { ReadOptions } from "./reading.ts";
 
 export interface LaterErasuresOptions extends ReadOptions {
   readonly plan: RestorePlan;
-  /** The restored log. It must already be in a new Raft term, with this server as the only voter. */
+  /** The restored log. It must already be at `BASE_LEVEL` and in a new Raft term, with this server as the only voter. */
   readonly log: Log;
   readonly nowMs: number;
   readonly observer?: Observer | undefined;
@@ -63,7 +63,6 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     warn(new ProglogError("RESOURCE_EXHAUSTED", message));
   }
   if (erasures.length === 0) return;
-  raiseLevel(log, nowMs, TOPICS_LEVEL);
   for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
     appendTo(
       log,
@@ -164,10 +163,11 @@ export async function abortOpenTransactions(log: Log, nowMs: number): Promise<vo
   await log.sync();
 }
 
-export function raiseLevel(log: Log, nowMs: number, level: number): void {
-  if (log.control.featureLevel >= level) return;
+/** Call this once the restored log is in its new Raft term, before the restore appends any other entry. */
+export function raiseToBaseLevel(log: Log, nowMs: number): void {
+  if (log.control.featureLevel >= BASE_LEVEL) return;
   const payload = new Uint8Array(4);
-  putU32(payload, 0, level);
+  putU32(payload, 0, BASE_LEVEL);
   appendTo(log, nowMs, ENTRY_TYPE.featureLevel, payload);
 }
 

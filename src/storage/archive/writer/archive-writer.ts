@@ -61,8 +61,8 @@ export interface ArchiveWriterOptions extends SpoolOptions {
   readonly isReserved?: boolean | undefined;
   readonly reliance?: Reliance | undefined;
   /**
-   * Set only if tiering is enabled. Returns whether every cluster member supports tiering, which is required before the
-   * archive may become the only copy of old records.
+   * Set only if tiering is enabled. Returns whether the archive may now become the only copy of old records. A server
+   * always agrees. The simulator delays the answer, to damage the archive first.
    */
   readonly beginsTiering?: (() => boolean) | undefined;
   readonly limits?: Partial<WriterLimits> | undefined;

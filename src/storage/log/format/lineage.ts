@@ -3,9 +3,8 @@
  * records where those prefixes end.
  *
  * It is stored as an extra property in the JSON of a configuration, both in the entry that starts the new cluster and
- * in every later `.side` file. All releases ignore unknown properties there, so it needs no feature level, and an older
- * release can still open a restored log. Such a release drops the lineage from its own `.side` files. That is safe: an
- * entry of an unlisted cluster counts as lost.
+ * in every later `.side` file. Stored data can lack it. That is safe: an entry of an unlisted cluster counts as
+ * lost.
  */
 import { parseBoundedJson, shortClusterId, unsupportedFormat } from "#base";
 import type { EntryId } from "#base";

@@ -36,8 +36,7 @@ import type { LogStart } from "./log-start.ts";
  *     112 previous segment's first index u64  120 previous segment's length u64
  *     128 commit index u64  136 bytes of topic records u64
  *
- * The field at 108 is 1 after a sparse segment, and otherwise twice `previousDefaultBytes`, or 0. Releases up to
- * 0.5.0 ignore an even value.
+ * The field at 108 is 1 after a sparse segment, and otherwise twice `previousDefaultBytes`, or 0.
  */
 export interface SideHead {
   readonly firstIndex: number;

@@ -92,8 +92,8 @@ const CUTTING = 2;
  *   changes the copy.
  * - The synced mark: magic "PLMK" u32 · version u32 · checksum u32 · flags u32 (1: clean, 2: cutting) ·
  *   index u64 · term u64 · next offset u64 · segment u64 · segment length u64.
- * - Directly after the mark: the commit index u64 · checksum u32 (CRC-32 of the mark and the commit index). Releases up
- *   to 0.8.0 ignore these bytes, and invalidate them when they move the mark.
+ * - Directly after the mark: the commit index u64 · checksum u32 (CRC-32 of the mark and the commit index). Files of
+ *   releases up to 0.8.0 lack these bytes, so a wrong checksum means that the commit index is unknown.
  */
 const COPY_AT = [0, 8192] as const;
 const MARK_AT = 16384;

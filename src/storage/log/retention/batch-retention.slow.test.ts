@@ -9,7 +9,6 @@ import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { openLog } from "../../../clients/embedded/open-log.ts";
 import type { OpenLogOptions } from "../../../clients/embedded/open-log.ts";
 import type { EmbeddedRecords } from "../../../clients/embedded/records.ts";
-import { realLogOf } from "../released-log.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { planChange } from "../topics/topic-changes.ts";
@@ -57,7 +56,7 @@ test("each record goes in the first pass after its time, also in default", async
     all.map(({ lowestOffset }) => lowestOffset),
     [6, 6, 0],
   );
-  assert.equal(log.engine.segmentCount, 1);
+  assert.equal(log.storage.entries.segmentCount, 1);
 });
 
 test("records of more than a year ago go with the next record that expires", async (t) => {
@@ -65,7 +64,7 @@ test("records of more than a year ago go with the next record that expires", asy
   await log.createTopic("history", { settings: { "retention.ms": String(YEAR_MS / 8) } });
   const topic = log.topic("history");
   // As under 0.2.0.
-  const { retention } = realLogOf(log.engine);
+  const { retention } = log.storage;
   const { mock } = t.mock.method(retention, "planBatchRemovals", () => Promise.resolve([]));
   for (let month = 0; month < 16; month++) {
     await put(topic);
@@ -83,8 +82,8 @@ test("an empty cleanup.policy stays if the settings are written back", async (t)
   t.mock.method(process, "emitWarning", () => undefined);
   const { log } = await quietLog(t);
   await log.createTopic("kept", { settings: { "cleanup.policy": " ", "retention.ms": "1" } });
-  const { settings } = log.engine.topics.named("kept") ?? assert.fail();
-  assert.equal(planChange({ kind: "set", name: "kept", settings }, log.engine.topics), undefined);
+  const { settings } = log.storage.topics.named("kept") ?? assert.fail();
+  assert.equal(planChange({ kind: "set", name: "kept", settings }, log.storage.topics), undefined);
 });
 
 test("a retention of years applies too", async (t) => {
@@ -115,7 +114,7 @@ test("a partition keeps its limit of bytes, also after a deletion whose size is 
   await fill(3);
   await pass();
   assert.equal(sized.lowestOffset, 23);
-  const [partition] = log.engine.topics.named("sized")?.partitions ?? [];
+  const [partition] = log.storage.topics.named("sized")?.partitions ?? [];
   assert.equal(partition && partition.appendedBytes - partition.removedBytes, 10_700);
 });
 
@@ -166,7 +165,7 @@ test("after a start, the second pass continues at a random partition", async (t)
     await log.createTopic(name, { settings: { "retention.bytes": "1" } });
     for (let i = 0; i < 2; i++) await put(log.topic(name));
   }
-  const { retention, topics } = realLogOf(log.engine);
+  const { retention, topics } = log.storage;
   const plan = async (mayContinue: boolean): Promise<number[]> =>
     (await retention.planBatchRemovals(0, () => mayContinue)).map(({ topicId }) => topicId);
   await plan(false);

@@ -652,8 +652,7 @@ export class Segment {
   }
 
   /**
-   * Writes the `.parts` file, and returns whether it did. A log that does not use named topics gets no such file, so
-   * that it has the same files as in earlier releases.
+   * Writes the `.parts` file, and returns whether it did. Segments below `TOPICS_LEVEL` have no such file.
    */
   async #writeParts(parts: PartsIndex, featureLevel: number): Promise<boolean> {
     if (parts.isEmpty && featureLevel < TOPICS_LEVEL) return false;

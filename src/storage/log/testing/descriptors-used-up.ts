@@ -16,6 +16,6 @@ while (refusedToOthers === "") {
 for (let i = 0; i < 200; i++) await log.append([{ value: Buffer.alloc(100, i) }]);
 let read = 0;
 for await (const record of log.records()) if (record.value?.[0] === record.offset) read += 1;
-const segments = log.engine.segmentCount;
+const segments = log.storage.entries.segmentCount;
 process.stdout.write(JSON.stringify({ segments, read, refusedToOthers }));
 await log.close();

@@ -27,7 +27,6 @@ import { eraseRecords } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { encodeRemovals, REMOVALS_MAX } from "../index.ts";
 import { erasedRangesMax } from "../limits.ts";
-import { realLogOf } from "../released-log.ts";
 import { Erasures } from "./erasures.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -148,7 +147,7 @@ for (const topic of ["default", "people"]) {
     assert.deepEqual(await valuesOf(log.topic(topic)), left);
     // The erasures are after the fourth record, and stay in force.
     if (topic === "default") await log.truncateBack(5);
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
     assert.equal(timesOnDisk(directory, "secret"), 0);
     assert.deepEqual(
       await valuesOf(log.topic(topic)),
@@ -159,7 +158,7 @@ for (const topic of ["default", "people"]) {
 
     log = await openLog(directory, options);
     assert.equal((await valuesOf(log.topic(topic))).at(-1), "e");
-    assert.equal((await log.engine.verify()).size, 0);
+    assert.equal((await log.storage.repairs.verify()).size, 0);
     await assert.rejects(log.topic(topic).erase(99), { code: "OFFSET_OUT_OF_RANGE" });
     await assert.rejects(log.topic(topic).erase(3, 3), { code: "INVALID_ARGUMENT" });
     await log.close();
@@ -184,10 +183,10 @@ test("the content of an erased record leaves the disk, also if its topic is dele
   await log.topic("people").append([{ value: bytes("secret") }]);
   await log.topic("people").erase(0);
   await log.deleteTopic("people");
-  await assert.rejects(log.engine.reclaim(), /EIO/);
+  await assert.rejects(log.storage.retention.reclaim.run(), /EIO/);
   assert.equal(log.engine.reclaimStatus.pendingErasures, 1);
   assert.equal(timesOnDisk(directory, "secret"), 1);
-  await log.engine.reclaim();
+  await log.storage.retention.reclaim.run();
   assert.equal(log.engine.reclaimStatus.pendingErasures, 0);
   assert.equal(timesOnDisk(directory, "secret"), 0);
 });
@@ -199,8 +198,8 @@ test("an erasure survives a truncation that removes the first entry about topics
   await log.erase(0);
   await log.append([{ value: bytes("c") }]);
   await log.truncateBack(1);
-  assert.equal(log.engine.control.featureLevel, 1);
-  await log.engine.reclaim();
+  assert.equal(log.storage.control.featureLevel, 1);
+  await log.storage.retention.reclaim.run();
   assert.equal(timesOnDisk(directory, "secret"), 0);
 });
 
@@ -218,10 +217,10 @@ for (const name of ["default", "people"]) {
     }
     await topic.append([{ value: bytes("a") }]);
     await topic.truncateFront(16);
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
     assert.ok(timesOnDisk(directory, "secret") > 0);
     await topic.erase(0, 16);
-    await log.engine.reclaim();
+    await log.storage.retention.reclaim.run();
     assert.equal(timesOnDisk(directory, "secret"), 0);
     assert.equal(log.engine.reclaimStatus.pendingErasures, 0);
     assert.deepEqual(await valuesOf(topic), ["a"]);
@@ -235,7 +234,7 @@ test("a full table of an embedded log forgets removed records, also across a tru
   await log.append([{ value: bytes("a") }]);
   await log.append([{ value: bytes("b") }]);
   await log.topic("people").append([{ value: bytes("secret") }]);
-  const engine = realLogOf(log.engine);
+  const engine = log.storage;
   const topicId = engine.topics.named("people")?.id ?? assert.fail();
   for (let from = 0; from < 2 * erasedRangesMax; from += 2 * REMOVALS_MAX) {
     const rangeAt = (at: number) => ({
@@ -265,7 +264,7 @@ test("a full table of an embedded log forgets removed records, also across a tru
   await log.truncateBack(2);
   await log.erase(1);
   assert.deepEqual(await valuesOf(log), [null, null]);
-  await log.engine.reclaim();
+  await log.storage.retention.reclaim.run();
   assert.equal(timesOnDisk(directory, "secret"), 0);
   await log.close();
 });

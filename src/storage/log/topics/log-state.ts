@@ -13,15 +13,15 @@ import { TopicTable } from "./topic-table.ts";
  *
  * Encoding: version u32 (2) · size of the topic table u32 · topic table · upper layer's state.
  *
- * For compatibility with earlier releases, a log that never had topics stores only the upper layer's state. The
- * exception is a state whose first bytes would be mistaken for the header above.
+ * A log at feature level 0 stores only the upper layer's state. The exception
+ * is a state whose first bytes would be mistaken for the header above.
  */
 export class LogState implements SideState {
   readonly topics: TopicTable = new TopicTable();
   readonly #above: SideState;
   /**
    * Whether the log has had a topic entry or a feature level entry. From then on, the state is encoded with a topic
-   * table even if that table is empty, so that earlier releases do not mistake it for their own format.
+   * table even if that table is empty.
    */
   #hadTopics = false;
 

@@ -61,7 +61,7 @@ export function flagsOfTable(bytes: Uint8Array): {
 
 /**
  * Marks an encoded topic table as a placeholder for one that was lost. A placeholder must not be used as the starting
- * state for replaying entries. Earlier releases ignore the flag.
+ * state for replaying entries.
  */
 export function asPlaceholder(encoded: Uint8Array): Uint8Array {
   const bytes = encoded.length === 0 ? new Uint8Array(HEAD_BYTES) : encoded.slice();
