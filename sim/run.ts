@@ -1,3 +1,4 @@
+import type { Changes } from "./bugs/loader.ts";
 import { runCore } from "./core/run.ts";
 import { runModernGroups } from "./groups/modern-run.ts";
 import { runGroups } from "./groups/run.ts";
@@ -46,12 +47,12 @@ export const SUBJECTS_WITH_LOG: readonly Subject[] = [
   "deletions",
 ];
 
-/** Runs one seed. */
-export function run(options: RunOptions): Promise<RunResult> {
-  return withRequiredEvents(options, runOnce);
+/** Runs one seed. `planted` has the changes with which this file was loaded, for the subject that loads the source again. */
+export function run(options: RunOptions, planted?: Changes): Promise<RunResult> {
+  return withRequiredEvents(options, (each) => runOnce(each, planted));
 }
 
-async function runOnce(options: RunOptions): Promise<RunResult> {
+async function runOnce(options: RunOptions, planted: Changes | undefined): Promise<RunResult> {
   switch (options.subject) {
     case "core":
       return runCore(options);
@@ -71,8 +72,8 @@ async function runOnce(options: RunOptions): Promise<RunResult> {
       return runGreedy(options);
     }
     case "upgrades": {
-      const { runUpgrades } = await import("./upgrades/run.ts");
-      return runUpgrades(options);
+      const { withLaterLevels } = await import("./upgrades/later-levels.ts");
+      return withLaterLevels(planted).runUpgrades(options);
     }
     case "groups":
       return runGroups(options);

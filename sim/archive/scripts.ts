@@ -1,13 +1,7 @@
 /** Scripts for `sim/scenarios`: servers with their archive, and a successor that takes it over. */
 import type { Row } from "../../src/storage/archive/packs/row.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
-import {
-  DEFAULT_TARGET,
-  Deferred,
-  sameThread,
-  SPARSE_LEVEL,
-  type TopicPartition,
-} from "../../src/base/index.ts";
+import { DEFAULT_TARGET, Deferred, sameThread, type TopicPartition } from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
 import { ProducerTable, recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
@@ -342,7 +336,6 @@ export function harmedAtLogStart(): Promise<readonly Violation[]> {
     cluster.crash(next.machine, "kill");
     cluster.restart(next.machine);
     const { replica, log } = await script.leading(owner);
-    await play.answer(replica.levels.raise(SPARSE_LEVEL));
     while (log.entries.segmentCount === 1 && play.violations.length === 0) {
       await script.append(owner, 1);
     }

@@ -98,13 +98,13 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
     file: "src/server/service/tails/cut.ts",
     find: "await cut(first, offset, sender)",
     replace: "[first]",
-    why: "the client of 0.2.0 repeats records after a switch",
+    why: "a stream sends records before the requested offset after a switch",
   },
   {
     name: "old-topic-is-compacted",
     file: "src/base/compaction/settings.ts",
     find: 'if (!isEnabled(settings)) return { state: "disabled" };',
     replace: "",
-    why: "an upgrade deletes records of topics that 0.2.0 has kept whole",
+    why: "an upgrade deletes records of stored `compact` topics that never enabled compaction",
   },
 ];

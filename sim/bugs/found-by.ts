@@ -95,7 +95,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "half-of-an-atomic-append": { rule: "T2", by: "sim", subject: "replica", minutes: 0.3, seed: 1, replicas: 3 },
   "offsets-of-an-atomic-append-reused": { rule: "T1", by: "scenario", name: "appends-together" },
   "records-removed-before-the-commit": { rule: "T3", by: "scenario", name: "uncommitted-removal" },
-  "removed-records-without-stamp": { rule: "I3", by: "scenario", name: "newcomer-after-rewrites" },
+  "removed-records-without-stamp": { rule: "I3", by: "scenario", name: "newcomer-after-merges" },
   "rewritten-segment-not-synced": { rule: "I7", by: "scenario", name: "power-while-rewriting" },
   "repair-brings-removed-records-back": { rule: "T7", by: "scenario", name: "removed-and-repaired" },
   "repair-brings-erased-records-back": { rule: "T7", by: "scenario", name: "removed-and-repaired" },

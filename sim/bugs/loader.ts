@@ -1,5 +1,5 @@
 /**
- * Loads source files with one of them changed. Only that file and those that import it run again. All others are
+ * Loads source files with some of them changed. Only those and their importers run again. All others are
  * shared by the bugs of a process, so the engine compiles and optimizes them once. This relies on
  * imports without cycles, and on exports that do not change.
  */
@@ -19,22 +19,26 @@ interface Script {
   readonly imports: readonly string[];
 }
 
+/** The new text of each changed file, by its path. */
+export type Changes = ReadonlyMap<string, string>;
+
 export type Load = (path: string) => unknown;
 
 const scripts = new Map<string, Script>();
 const unchanged = new Map<string, unknown>();
 
-/** Returns a function that gives the exports of a file, as if the file `changed` had the text `source`. */
-export function loaderWith(changed: string, source: string): Load {
+/** Returns a function that gives the exports of a file, as if the changes were on the disk. */
+export function loaderWith(changes: Changes): Load {
   const own = new Map<string, unknown>();
-  const affected = new Map([[changed, true]]);
+  const affected = new Map(Array.from(changes.keys(), (path) => [path, true]));
   const isAffected = (path: string): boolean =>
     remembered(affected, path, () => scriptOf(path).imports.some(isAffected));
   const load: Load = (path) => {
     if (!isAffected(path)) return loadUnchanged(path);
-    return remembered(own, path, () =>
-      evaluate(path, path === changed ? translate(path, source) : scriptOf(path), load),
-    );
+    return remembered(own, path, () => {
+      const source = changes.get(path);
+      return evaluate(path, source === undefined ? scriptOf(path) : translate(path, source), load);
+    });
   };
   return load;
 }

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { compileFunction } from "node:vm";
 import { transform } from "esbuild";
 import type { Mistake } from "./bug.ts";
+import type { Changes } from "./loader.ts";
 
 export const ROOT = join(import.meta.dirname, "../..");
 
@@ -12,6 +13,10 @@ export async function sourceWith(bug: Mistake): Promise<string> {
   if (bug.unguarded !== undefined) source = replacedIn(source, { ...bug, ...bug.unguarded });
   await checkCompiles(source, bug);
   return source;
+}
+
+export async function changesOf(bug: Mistake): Promise<Changes> {
+  return new Map([[join(ROOT, bug.file), await sourceWith(bug)]]);
 }
 
 function replacedIn(text: string, { name, file, find, replace }: Mistake): string {

@@ -1,10 +1,11 @@
 import { join } from "node:path";
-import type { RunOptions, RunResult } from "../run.ts";
+import type * as entry from "../run.ts";
+import type { RunOptions, RunResult } from "../outcome.ts";
 import type { Violation } from "../checkers/index.ts";
 import type { Bug, Finder, Mistake, Trial } from "./bug.ts";
-import { type Load, loaderWith, loadUnchanged } from "./loader.ts";
+import { type Changes, type Load, loaderWith, loadUnchanged } from "./loader.ts";
 import { brokenRule } from "./rule.ts";
-import { ROOT, sourceWith } from "./substitution.ts";
+import { changesOf, ROOT } from "./substitution.ts";
 
 /**
  * A change of the code shifts the events of a seed, so the seeds after the recorded one run too.
@@ -22,11 +23,13 @@ export interface Simulator {
 
 /** Loads the simulator with the bug. */
 export async function plant(bug: Mistake): Promise<Simulator> {
-  return simulatorOf(loaderWith(join(ROOT, bug.file), await sourceWith(bug)));
+  const changes = await changesOf(bug);
+  return simulatorOf(loaderWith(changes), changes);
 }
 
-function simulatorOf(load: Load): Simulator {
-  const { run } = load(join(ROOT, "sim/run.ts")) as Pick<Simulator, "run">;
+function simulatorOf(load: Load, changes?: Changes): Simulator {
+  const loaded = load(join(ROOT, "sim/run.ts")) as typeof entry;
+  const run = (options: RunOptions): Promise<RunResult> => loaded.run(options, changes);
   const play = async (trial: Trial): Promise<readonly Violation[]> =>
     trial.by === "sim"
       ? (await run(trial)).violations

@@ -78,7 +78,7 @@
  *
  * Queues: U1 to U11, see `sim/queues/run.ts`.
  *
- * Jobs: J1 to J9, see `sim/jobs/run.ts`.
+ * Jobs: J1 to J5 and J7 to J9, see `sim/jobs/run.ts`.
  *
  * Deletions: H1 to H3, see `sim/deletions/run.ts`.
  *

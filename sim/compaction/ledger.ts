@@ -23,8 +23,8 @@ import { CommittedChain, type Report } from "../checkers/index.ts";
 import type { EntryFacts, PartFacts, RecordFacts, RoundFacts } from "./entries.ts";
 
 /**
- * `state` is compacted, `mixed` also has retention, and `former` is a `compact` topic of 0.2.0. `busy` has only
- * retention, and exists in the subject `years`.
+ * `state` is compacted, `mixed` also has retention, and `former` is a `compact` topic without
+ * `compaction.enabled`, as old logs have them. `busy` has only retention, and exists in the subject `years`.
  */
 export const TOPICS = { state: "state", mixed: "mixed", former: "former", busy: "busy" } as const;
 export const PERMANENT: readonly string[] = [TOPICS.state, TOPICS.former];

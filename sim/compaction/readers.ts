@@ -112,7 +112,6 @@ export class Readers {
     const fromIndex = served.replica.consensus.commitIndex;
     const take = (span: Span): void => {
       const toIndex = shownIndex(served);
-      // The client of 0.2.0 would return them again.
       const repeats = span.records.some(({ offset }) => offset < begun.position);
       if (span.to <= begun.position || repeats) {
         const what = `returns the offsets ${span.from} to ${span.to} at ${begun.position}`;

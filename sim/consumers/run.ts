@@ -2,7 +2,6 @@ import {
   batchBaseOffset,
   batchEndOffset,
   CONSUMERS_TOPIC,
-  CONTROLS_SETTINGS,
   decodeBatch,
 } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
@@ -54,7 +53,7 @@ class ConsumerRun implements Crew {
   readonly #turn: Turn;
   readonly #groups: LeaseChecker[] = [];
   readonly #operators: Operator[] = [];
-  /** The other runs keep the state that servers of 0.3.0 can read. */
+  /** Operators and handlers also use the controls of groups. Without them, the rules for letters are stricter. */
   readonly #hasControls: boolean;
   readonly #state: StateChecker;
   readonly #workers: WorkerProcess[] = [];
@@ -75,8 +74,6 @@ class ConsumerRun implements Crew {
     );
     log.create(TOPIC, this.#partitions);
     log.create(OUTPUTS, 2);
-    // The model of the log cannot change settings.
-    if (options.subject === "batches") log.create(CONSUMERS_TOPIC, 1, CONTROLS_SETTINGS);
     log.listeners.push({
       appended: (to, batch) => this.#appended(to, batch),
       changed: () => {

@@ -1,5 +1,4 @@
 /** Scripts for `sim/scenarios`, in which calls take the place of the worker loop. */
-import { CONSUMERS_TOPIC, CONTROLS_SETTINGS } from "../../src/base/index.ts";
 import type { Lease, RecordInput, WorkRequest, WorkResult } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { Turn, World } from "../world/index.ts";
@@ -32,7 +31,6 @@ class Script {
     const stage = new Stage(this.#world, log);
     stage.faults = NO_FAULTS;
     log.create(TOPIC, 1);
-    if (ratePerSecond !== undefined) log.create(CONSUMERS_TOPIC, 1, CONTROLS_SETTINGS);
     // One batch, so that one read gives a whole run.
     log.produce(TOPIC, 0, new Array<RecordInput>(RECORDS).fill({ value: Uint8Array.of(0) }));
     this.servers = new Servers(stage, 3);

@@ -87,7 +87,6 @@ export class Server {
       get leader(): ConfigurationMember | undefined {
         return known()?.member;
       },
-      levels: { rejection: () => undefined },
       appends: { notLeader },
       onChange,
     };
@@ -100,7 +99,6 @@ export class Server {
       },
       consumers: this.consumers,
       appendDrain: { enter: () => undefined, leave: () => undefined },
-      olderServers: () => [],
       clock,
     });
   }

@@ -6,8 +6,6 @@ import {
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   encodeBatch,
-  SORTED_LEVEL,
-  SPARSE_LEVEL,
 } from "../../src/base/index.ts";
 import { Transaction } from "../compaction/writers.ts";
 import { SEGMENT_BYTES, type Shape, Site, type Snapshot } from "./site.ts";
@@ -79,13 +77,11 @@ async function write(site: Site): Promise<History> {
   await site.lead();
   const { replica, log } = site.first;
   const { appends, transactions } = replica;
-  const { isSorted } = site.shape;
-  const interleaved = isSorted ? INTERLEAVED : [];
+  const interleaved = site.shape.isSorted ? INTERLEAVED : [];
   for (const name of [ORDERS, BULK, DELETED, CONSUMERS_TOPIC, ...interleaved]) {
     const isOfServer = name === CONSUMERS_TOPIC;
     await appends.changeTopic({ kind: "create", name, settings: {}, isOfServer });
   }
-  await replica.levels.raise(isSorted ? SORTED_LEVEL : SPARSE_LEVEL);
   const transactionalId = "writer";
   let producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
   // The log start moves behind this record, so that only a `.side` file has the state before the first segment.

@@ -19,7 +19,7 @@ export function checkDirectory(driver: Driver): void {
   if (paths.has(`${driver.directory}/cold.list`)) checkColdLinks(driver);
 }
 
-/** Release 0.5.0 trusts the links in `cold.list`, so a stale one would prevent a downgrade. */
+/** Each link in `cold.list` must agree with the `.side` file of its segment. */
 function checkColdLinks(driver: Driver): void {
   const { directory, log } = driver;
   const copies = bytesOf(driver, `${directory}/cold.list`);

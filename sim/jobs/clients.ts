@@ -1,11 +1,5 @@
 /** The calls about one topic's jobs. They run in *steps*: the calls of a step race, and the model must explain them. */
-import {
-  deadTopicOf,
-  delayedTopicOf,
-  encodeBatch,
-  ProglogError,
-  REDRIVE_MARKS_LEVEL,
-} from "../../src/base/index.ts";
+import { deadTopicOf, delayedTopicOf, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import type {
   CancellableState,
   GetJobResponse,
@@ -314,14 +308,12 @@ export class Clients {
     const { sent } = reference;
     const named = { id: "", jobId: sent.jobId };
     const delayMs = 1 + this.#stage.below(3_000);
-    let isStored = false;
-    const outcome = await this.endpoint.attempt(async ({ consumers, replica }) => {
+    const outcome = await this.endpoint.attempt(async ({ consumers }) => {
       if (method === "tryCancel") return consumers.tryCancel(topic, named, CALLER);
       if (method === "reschedule") {
         return consumers.reschedule(topic, { ...named, delayMs }, CALLER);
       }
       const jobs = await consumers.jobs();
-      isStored = replica.levels.current >= REDRIVE_MARKS_LEVEL;
       if (deposes) this.endpoint.deposeSoon();
       return jobs[method]({ group, topic }, sent, CALLER);
     });
@@ -332,7 +324,7 @@ export class Clients {
     this.#write("J3", [method, group, reference, response], (model) =>
       rules
         .changed(model, group, reference, rules.CHANGES[method], response)
-        .map((after) => withPlaces(model, after, group, isStored)),
+        .map((after) => withPlaces(model, after, group)),
     );
     if (method !== "reschedule") return;
     this.#finally("J3", ["the new time is stored"], (model) => !model.some((job) => job.isMoving));
@@ -446,10 +438,8 @@ export class Clients {
   async redrive(group: Group, letters?: readonly number[]): Promise<void> {
     const key = { group, topic: this.topic };
     const redrive = letters?.map((from) => ({ from, to: from + 1 }));
-    let isStored = false;
-    const count = await this.endpoint.attempt(async ({ consumers, replica }) => {
+    const count = await this.endpoint.attempt(async ({ consumers }) => {
       const table = await consumers.loaded();
-      isStored = replica.levels.current >= REDRIVE_MARKS_LEVEL;
       return redrive === undefined
         ? table.redrive(key)
         : (await table.change({ ...key, redrive })).redriven;
@@ -459,7 +449,7 @@ export class Clients {
     this.#checkNotBusy(count);
     this.#count({ redrives: !hasFailed && count > 0 });
     this.#write("J2", ["redrive", group, letters, hasFailed ? count.code : count], (model) => [
-      withPlaces(model, rules.redriven(model, group, letters), group, isStored),
+      withPlaces(model, rules.redriven(model, group, letters), group),
       ...(hasFailed ? [model] : []),
     ]);
   }

@@ -46,7 +46,6 @@ export class Endpoint {
       const error = worldsError(caught);
       const { code, message } = error;
       if (UNEXPECTED.includes(code)) throw caught;
-      if (/upgrade/i.test(message)) this.#stage.count("rejectedForOlderServer");
       this.lastError = message;
       this.#needsFence = true;
       return error;

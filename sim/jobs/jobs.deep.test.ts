@@ -54,8 +54,6 @@ const RARE_STATES = [
   "uncertainSteps",
   "lostDelayedJobs",
   "replacedJobs",
-  "rejectedForOlderServer",
-  "resultsWithoutReceipt",
 ];
 const SEEDS_MAX = 40;
 

@@ -16,8 +16,6 @@ export interface Order {
   readonly jobId?: string | undefined;
   readonly dedupeId?: string | undefined;
   readonly delayMs?: number | undefined;
-  /** It was made while a server was older, so its result may lack a receipt. */
-  readonly isBeforeUpgrade?: true | undefined;
 }
 
 /** The place of a redriven job in the queue. */
@@ -26,7 +24,6 @@ interface Place {
   readonly ends: readonly number[];
   /** The serials of the jobs that were ready then, and have been ever since. */
   readonly ahead: readonly number[];
-  readonly isStored: boolean;
 }
 
 /** A job in one group. */

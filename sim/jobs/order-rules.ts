@@ -13,8 +13,8 @@ import type { Group, Job, Model } from "./model.ts";
 
 type Kind = "due" | "waiting";
 
-/** Gives the jobs that a call has redriven their place. `isStored` says whether that survives a leader change. */
-export function withPlaces(before: Model, after: Model, group: Group, isStored: boolean): Model {
+/** Gives the jobs that a call has redriven their place. */
+export function withPlaces(before: Model, after: Model, group: Group): Model {
   const isNew = (job: Job, at: number): boolean =>
     before[at]?.in[group].state === "dead" && job.in[group].state === "waiting";
   if (!after.some(isNew)) return after;
@@ -25,7 +25,7 @@ export function withPlaces(before: Model, after: Model, group: Group, isStored: 
   const ahead = contendersIn(before, group)
     .filter((job) => isFresh(job, group))
     .map(({ serial }) => serial);
-  const place = { ends, ahead, isStored };
+  const place = { ends, ahead };
   return after.map((job, at) => (isNew(job, at) ? withProgress(job, group, { place }) : job));
 }
 
@@ -65,7 +65,7 @@ export function redrivenBefore(model: Model, job: Job, group: Group): Job[] {
   if (!isFresh(job, group) || job.partition === HIGH) return [];
   return contendersIn(model, group).filter(({ partition, in: { [group]: progress } }) => {
     const { place } = progress;
-    return partition === job.partition && place?.isStored === true && !isBefore(job, place.ends);
+    return partition === job.partition && place !== undefined && !isBefore(job, place.ends);
   });
 }
 

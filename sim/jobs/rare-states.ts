@@ -42,9 +42,7 @@ export function ofStep(model: Model, states: readonly Model[]): Reached {
 }
 
 export function ofResult(model: Model, { serial, jobId }: Order, result: ScheduleResult): Reached {
-  if (jobId === undefined) {
-    return { deduplicated: result.duplicate, resultsWithoutReceipt: result.receipt === undefined };
-  }
+  if (jobId === undefined) return { deduplicated: result.duplicate };
   const own = jobOf(model, serial);
   if (own !== undefined) {
     return {
@@ -123,7 +121,7 @@ export function ofPoll(
     partition === job?.partition && offset >= (place?.ends[partition] ?? Infinity);
   const isRedrivenLater = (other: Job): boolean =>
     other.in[group].place?.ends.some((end, at) => end > (place?.ends[at] ?? Infinity)) === true;
-  const isBound = hasPriorities && place?.isStored === true && job?.partition !== HIGH;
+  const isBound = hasPriorities && place !== undefined && job?.partition !== HIGH;
   const keepsPlace = isBound && readyIn(model, group).some(isLater);
   return {
     idsTakeTurns: queued.some((each) => waitsForId(model, each, group)),

@@ -63,8 +63,7 @@ export function allowsResult(model: Model, order: Order, result: ScheduleResult)
     if (doubtfulHoldersOf(model, jobId).some((each) => isResultFor(each, result))) return true;
     job = holderOf(model, jobId);
   }
-  if (job === undefined) return false;
-  return result.receipt === undefined ? job.isBeforeUpgrade === true : isResultFor(job, result);
+  return job !== undefined && isResultFor(job, result);
 }
 
 export function allowsReport(

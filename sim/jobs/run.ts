@@ -7,7 +7,6 @@
  * - J4: a leased job is due and has not ended, and its key and its id are free. Unless the leader's disk has been
  *   damaged, no ready job is more urgent, and redriven jobs keep their place (`order-rules.ts`).
  * - J5: after the faults, every call gets a response, and every job ends.
- * - J6: while a server is older, the log gets no ids, cancellations or priorities, and keeps its feature level.
  * - J7: `jobCounts` is exact, apart from missing records. `cancelJobs` stops the jobs in its state, no later one, and
  *   reports their number.
  * - J8: within a priority, due and waiting jobs take turns, unless the leader is reading records.
@@ -28,12 +27,11 @@ import { startStorageFaults } from "../replica/storage-faults.ts";
 import { CALLER, Clients, PLAIN, PRIORITIZED, workRequest } from "./clients.ts";
 import { Endpoint, FENCES } from "./endpoint.ts";
 import { LogEvents } from "./log-events.ts";
-import { GROUPS, isUnfinished, type Job } from "./model.ts";
+import { GROUPS, isUnfinished } from "./model.ts";
 import { Workload } from "./workload.ts";
 
 const LINES_SHOWN = 120;
 const SETTLE_MS = 120_000;
-const OLDER_LEVEL = 7;
 /** Without a limit, a fast cluster would cost many times the CPU time of a slow one. */
 const STEP_MS_MIN = 300;
 /** With tiny segments, storage would take most of the CPU time. */
@@ -73,7 +71,6 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
   const restore = collectRejections((error) => play.violations.push(violationOf(error)));
   try {
     const stormMs = 60_000 * options.minutes;
-    const upgrade = options.seed % 3 === 0 ? holdLevel(stage, workloads) : undefined;
     const endpoint = new Endpoint(stage);
     await finish("the topics are created", [
       createTopic(endpoint, FENCES),
@@ -84,11 +81,7 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
     startUpkeep(stage);
     let hasWaitingWorkers = false;
     const storms = workloads.map((workload) => storm(stage, workload, () => hasWaitingWorkers));
-    await play.run(stormMs / 4);
-    upgrade?.();
-    // The other seeds stay at the feature level of the previous release.
-    if (options.seed % 5 !== 0) storms.push(finalize(stage));
-    await play.run((3 * stormMs) / 4);
+    await play.run(stormMs);
     hasWaitingWorkers = true;
     stage.combined.faultChance = COMBINED_FAULT_CHANCE;
     await play.run(stormMs / 3);
@@ -144,10 +137,6 @@ async function storm(
   await Promise.all(restores);
 }
 
-async function finalize(stage: Stage): Promise<void> {
-  await new Endpoint(stage).surely(({ replica }) => replica.levels.finalize({ isDryRun: false }));
-}
-
 async function onFullDisk(stage: Stage, workloads: readonly Workload[]): Promise<void> {
   const members = stage.cluster.members();
   const limit = async (freeBytes: number): Promise<void> => {
@@ -193,28 +182,4 @@ async function createQueue(endpoint: Endpoint, topic: string): Promise<void> {
   await endpoint.surely(({ consumers }) =>
     Promise.all(GROUPS.map((group) => consumers.work(workRequest(group, topic), CALLER))),
   );
-}
-
-/** Makes every leader see a server of the previous release. Returns a function that checks J6, and upgrades it. */
-function holdLevel({ cluster }: Stage, workloads: readonly Workload[]): () => void {
-  cluster.onChange = (machine) => (machine.peersLevel = OLDER_LEVEL);
-  for (const workload of workloads) workload.isBeforeUpgrade = true;
-  return () => {
-    const isNew = (job: Job): boolean =>
-      job.jobId !== undefined ||
-      (job.stage === "appended" && GROUPS.some((group) => job.in[group].state === "cancelled"));
-    for (const workload of workloads) {
-      const { models, topic } = workload.clients;
-      if (models.every((model) => model.some((job) => isNew(job) || topic === PRIORITIZED))) {
-        cluster.report("J6", `${topic} has jobs that the older server would mishandle`);
-      }
-      workload.isBeforeUpgrade = false;
-    }
-    cluster.onChange = undefined;
-    for (const machine of cluster.machines) {
-      const level = machine.replica?.levels.current ?? 0;
-      if (level > OLDER_LEVEL) cluster.report("J6", `${machine.name} has feature level ${level}`);
-      machine.peersLevel = Infinity;
-    }
-  };
 }

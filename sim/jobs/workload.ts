@@ -44,7 +44,6 @@ const CANCELLABLE = ["waiting", "delayed", "retrying", "dead"] as const;
 const RESTORE_AGE_MS = 2_500;
 
 export class Workload {
-  isBeforeUpgrade = false;
   readonly clients: Clients;
   readonly #stage: Stage;
   readonly #blocksRedrives: boolean;
@@ -77,9 +76,9 @@ export class Workload {
       await this.#cancelAll(job, group);
     } else if (job !== undefined && stage.chance(0.015)) {
       await clients.step(clients.change("cancel", group, this.#referenceTo(job), true));
-    } else if (this.#blocksRedrives && !this.isBeforeUpgrade && stage.chance(0.04)) {
+    } else if (this.#blocksRedrives && stage.chance(0.04)) {
       await this.#redriveBehindStarted(job, "key");
-    } else if (!this.isBeforeUpgrade && stage.chance(0.03)) {
+    } else if (stage.chance(0.03)) {
       await (stage.chance(0.5) ? this.#takeTurns(group) : this.#redriveTwice(group));
     } else {
       const counts = stage.chance(0.1) ? [this.#soon(() => clients.counts(group))] : [];
@@ -325,7 +324,7 @@ export class Workload {
     const draw = stage.below(100);
     if (job === undefined || draw < 26) return this.#produce(stage.chance(0.4) ? job : undefined);
     if (draw < 30) return this.#retryProduce();
-    if (draw < 34 && !this.isBeforeUpgrade) return this.#changePending(job, group);
+    if (draw < 34) return this.#changePending(job, group);
     if (draw < 39) return clients.change("cancel", group, this.#referenceTo(job));
     if (draw < 42) return clients.lookUp(group, this.#referenceTo(job));
     if (draw < 44) return this.#redrive(group);
@@ -356,12 +355,12 @@ export class Workload {
   }
 
   #produce(rival: Job | undefined, given: Partial<Order> = {}): Promise<void> {
-    const { clients, isBeforeUpgrade } = this;
+    const { clients } = this;
     const stage = this.#stage;
     const serial = ++this.#serial;
     const key = stage.below(KEYS + 1);
     const isFull = clients.model.filter(isUnfinished).length >= BACKLOG_JOBS;
-    const hasId = isFull || rival?.jobId !== undefined || stage.chance(isBeforeUpgrade ? 0.2 : 0.7);
+    const hasId = isFull || rival?.jobId !== undefined || stage.chance(0.7);
     const delayMs = hasId && stage.chance(0.2) ? SLEEP_MS : 1 + stage.below(stage.pick(100, 1_500));
     const order: Order = {
       serial,
@@ -370,7 +369,6 @@ export class Workload {
       jobId: hasId ? (rival?.jobId ?? `id${stage.below(IDS)}`) : undefined,
       dedupeId: !hasId && stage.chance(0.4) ? `d${serial >> 4}` : undefined,
       delayMs: stage.chance(0.3) ? delayMs : undefined,
-      isBeforeUpgrade: isBeforeUpgrade || undefined,
       ...given,
     };
     return clients.produce(order);

@@ -11,6 +11,7 @@ import {
   appendLaterErasures,
   Downloads,
   planRestore,
+  raiseToBaseLevel,
   restoreLog,
 } from "../../src/storage/archive/index.ts";
 import { Log } from "../../src/storage/log/index.ts";
@@ -72,6 +73,7 @@ export async function restoreTo(stage: Stage, index: number, checker: RestoreChe
     await restoreLog({ ...ports, plan, log: filled });
     follow(filled, checker);
     await recoverAlone(filled, { name: "one", replicaId: REPLICA_ID }, clock.now(), LINEAGE);
+    raiseToBaseLevel(filled, clock.now());
     if (checker.hasErasures === true) {
       await appendLaterErasures({ ...ports, plan, log: filled, nowMs: clock.now() });
     }

@@ -1,9 +1,4 @@
-import {
-  CONSUMERS_TOPIC,
-  GROUPS_TOPIC,
-  MODERN_GROUPS_SETTINGS,
-  silentObserver,
-} from "../../src/base/index.ts";
+import { CONSUMERS_TOPIC, GROUPS_TOPIC, silentObserver } from "../../src/base/index.ts";
 import type { Clock, Random } from "../../src/base/index.ts";
 import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import type { Replica, TotalRetentionOptions } from "../../src/cluster/replica/index.ts";
@@ -15,11 +10,8 @@ import type { Log } from "../../src/storage/log/index.ts";
 import type { Companion } from "../replica/machine.ts";
 import type { Tier } from "../tiering/tier.ts";
 
-/** Every run exceeds it. At this feature level, merges free the segments with the groups' state. */
-export const TOTAL_LIMIT: TotalRetentionOptions = {
-  bytesMax: 16_384,
-  rewriteGroups: () => Promise.resolve(false),
-};
+/** Every run exceeds it. */
+export const TOTAL_LIMIT: TotalRetentionOptions = { bytesMax: 16_384 };
 
 export type DiskSizes = Required<NonNullable<Companion["sizes"]>>;
 
@@ -84,14 +76,6 @@ export function serve(
         ...storedIn(GROUPS_TOPIC),
         transactions: topics.transactions,
         consumers,
-        allowModernGroups: () =>
-          replica.appends.changeTopic({
-            isOfServer: true,
-            kind: "set",
-            name: GROUPS_TOPIC,
-            settings: MODERN_GROUPS_SETTINGS,
-          }),
-        raiseLevel: (level, reason) => replica.levels.raise(level, reason),
         initialDelayMs: 0,
       }),
   );

@@ -45,7 +45,7 @@ export class Stage {
       onDiskCall: () => undefined,
       count: () => undefined,
     };
-    const swarm = { ...drawMixture(world.random("mixture")).swarm, tiny: true, holdsLevel: false };
+    const swarm = { ...drawMixture(world.random("mixture")).swarm, tiny: true };
     this.cluster = new ReplicaCluster(world, replicas, swarm, (machine) => {
       const server = new Server(new Tier(machine, archive), (outcome) =>
         this.combined.extended(machine, outcome),

@@ -1,5 +1,5 @@
 /** X4: removed records leave the disks in the end, without a request, and although the servers restart meanwhile. */
-import { chance, TOPICS_LEVEL } from "../../src/base/index.ts";
+import { chance } from "../../src/base/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
 import { FENCE_BYTES } from "../../src/storage/log/index.ts";
 import { type Play, restartAll } from "../harness/index.ts";
@@ -72,8 +72,7 @@ function unfreedOf(
   fullLog: FullLog,
   heldIndex: number,
 ): string[] {
-  // Below that level, a segment is only deleted as a whole, when the leader's segment ends.
-  if (log === undefined || log.control.featureLevel < TOPICS_LEVEL) return [];
+  if (log === undefined) return [];
   const files = segmentNames(disk, DIRECTORY, "volatile");
   return files.slice(0, -1).flatMap((file, at) => {
     if (Number.parseInt(files[at + 1] as string, 10) > heldIndex) return [];

@@ -4,7 +4,6 @@ import {
   chance,
   NO_MEMBERS,
   silentObserver,
-  SPARSE_LEVEL,
   type Configuration,
   type Fields,
   type Observer,
@@ -320,8 +319,6 @@ export class ReplicaMachine extends DiskMachine {
   replica: Replica | undefined;
   log: Log | undefined;
   companion: Companion | undefined;
-  /** The highest feature level that all other servers claim to support. */
-  peersLevel: number = Infinity;
   #served: ServedReplica | undefined;
   #producers: ProducerTable = new ProducerTable();
   /** The configuration of an empty log. */
@@ -351,12 +348,6 @@ export class ReplicaMachine extends DiskMachine {
   override replaceDisk(replicaId: number): void {
     super.replaceDisk(replicaId);
     this.#initial = NO_MEMBERS;
-  }
-
-  /** In every fourth seed, so that a few consecutive ones have both kinds. `worldOf` has multiplied it by 16. */
-  get #holdsLevel(): boolean {
-    const { swarm, world } = this.site;
-    return swarm.holdsLevel ?? Math.floor(world.seed / 16) % 4 === 3;
   }
 
   /** A server closes its listeners before its replica. */
@@ -441,12 +432,6 @@ export class ReplicaMachine extends DiskMachine {
       compaction: this.companion?.compaction,
       lastSource: this.companion?.lastSource,
       totalRetention: this.companion?.totalRetention,
-      olderServers: (level) => {
-        if (level > this.peersLevel) return [{ name: "older", hasAnswered: true }];
-        return this.#holdsLevel && level >= SPARSE_LEVEL
-          ? [{ name: this.name, hasAnswered: true, isHolding: true }]
-          : [];
-      },
       schedule: (task) => void clock.after(0, task),
       peers: {
         send: (message) => {

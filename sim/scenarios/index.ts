@@ -54,7 +54,7 @@ import { oneTurn } from "./replica/one-turn.ts";
 import { removedAfterMerge } from "./replica/removed-after-merge.ts";
 import {
   erasedBeforeRestart,
-  newcomerAfterRewrites,
+  newcomerAfterMerges,
   powerWhileRewriting,
   removedAndRepaired,
   uncommittedRemoval,
@@ -137,8 +137,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "topic-keeps-segments": topicKeepsSegments,
   "appends-together": appendsTogether,
   "first-record-after-failover": firstRecordAfterFailover,
-  "newcomer-after-rewrites": () => newcomerAfterRewrites(true),
-  "newcomer-after-merges": () => newcomerAfterRewrites(false),
+  "newcomer-after-merges": newcomerAfterMerges,
   "uncommitted-removal": uncommittedRemoval,
   "power-while-rewriting": powerWhileRewriting,
   "erased-before-restart": erasedBeforeRestart,

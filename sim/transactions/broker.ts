@@ -59,7 +59,6 @@ export class Broker implements Companion {
       consumers,
       deleteBefore: (offset) =>
         replica.retention.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
-      allowModernGroups: () => Promise.reject(new Error("these clients have classic groups")),
       onLeaderChange: (listener) => replica.onChange(listener),
       initialDelayMs: 0,
       clock,

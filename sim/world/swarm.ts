@@ -43,8 +43,6 @@ export interface Swarm {
   readonly tailCacheBytesMax?: number;
   /** The size at which a segment is closed. Default: a few KiB, or less with `tiny`. */
   readonly segmentBytesMax?: number;
-  /** The replicas stay below the level of merges, and only rewrite their segments. Default: in some seeds. */
-  readonly holdsLevel?: boolean;
   /** The replicas sort their segments by partition. Default: `World.sorts`. */
   readonly sorts?: boolean | undefined;
 }
@@ -118,6 +116,5 @@ export const QUIET: Swarm = {
   deletions: 0,
   catchUpBytesPerSecond: 0,
   topics: true,
-  holdsLevel: false,
   sorts: false,
 };

@@ -41,7 +41,6 @@ export async function runYears(options: RunOptions): Promise<RunResult> {
     () => site.begin(),
     () => storm(site, 60_000 * options.minutes),
     () => site.settle(),
-    () => site.repeat("the level is raised", () => site.raiseLevel()),
     () => checkGrowth(site),
     () => judge(site),
     () => finale(site.play),
@@ -59,7 +58,7 @@ function drawYears(random: Random): Mixture {
   const { swarm } = drawn;
   return {
     ...drawn,
-    swarm: { ...swarm, tiny: true, holdsLevel: false, syncMsMean: Math.min(swarm.syncMsMean, 2) },
+    swarm: { ...swarm, tiny: true, syncMsMean: Math.min(swarm.syncMsMean, 2) },
     // Most segments must have few live records, or none.
     batches: 100,
     ballast: 10 * below(random, 2),

@@ -33,7 +33,7 @@ const DAMAGE_ROUNDS = 40;
 
 type Script = () => Promise<readonly Violation[]>;
 
-/** Three servers with the level of merges. The only faults are those of the script. */
+/** Three servers. The only faults are those of the script. */
 class Lab extends YearsSite {
   constructor(storage: Storage = "disks", readMs = 0) {
     const swarm = { ...CALM.swarm, readMs };
@@ -43,7 +43,6 @@ class Lab extends YearsSite {
   perform(play: () => Promise<void>): Promise<readonly Violation[]> {
     return this.watch(async () => {
       await this.begin();
-      await this.repeat("the level is raised", () => this.raiseLevel());
       if (this.isSound) await play();
     });
   }

@@ -1,4 +1,4 @@
-import { SPARSE_LEVEL, type TopicPartition } from "../../src/base/index.ts";
+import type { TopicPartition } from "../../src/base/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
 import { keyOf } from "../../src/storage/archive/packs/row.ts";
 import { Bucket, NO_STORE_FAULTS } from "../archive/bucket.ts";
@@ -135,13 +135,6 @@ export class YearsSite extends CompactionRun {
       this.stage.atLeader(({ replica }) =>
         replica.eraser.eraseRecords(BUSY, { from, to: from + 1 }).then(() => true),
       ),
-    );
-  }
-
-  /** The leader would do that within ten seconds of the first merge that waits for it. */
-  raiseLevel(): Promise<true | undefined> {
-    return this.stage.atLeader(
-      async ({ replica }) => (await replica.levels.raise(SPARSE_LEVEL)) || undefined,
     );
   }
 

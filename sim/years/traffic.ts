@@ -16,8 +16,6 @@ export function startTraffic(site: YearsSite): void {
   stage.every(stage.pick(600, 1_200), () => void writers.append(BUSY, record(BUSY_BYTES_MAX)));
   stage.every(stage.pick(20, 60), () => void writers.append(FORMER, record(100)));
   stage.every(120, () => void site.expire(stage.pick(0, 0, 5)));
-  // Otherwise the first merges find segments that were rewritten below their level.
-  stage.every(stage.pick(600, 600, 15), () => void site.raiseLevel());
   stage.every(stage.pick(40, 150), () => void operator.erase(stage.pick(BUSY, BUSY, BUSY, FORMER)));
   stage.every(40 * stage.servers.length, () => void operator.reclaim(stage.anyServer));
   stage.every(

@@ -6,8 +6,7 @@ import type { Violation } from "../../sim/checkers/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
 import type { Random } from "../../src/base/index.ts";
 import { MAIN } from "../system/support/agent.ts";
-import { installRelease, type Release } from "../system/upgrade/upgrade.ts";
-import { LAST_RELEASE } from "../fixtures/recorded.ts";
+import { installRelease } from "../system/upgrade/upgrade.ts";
 import { heal } from "./drain.ts";
 import type { FaultEvent } from "./faults/stage.ts";
 import type { Part, Scene } from "./features/feature.ts";
@@ -63,9 +62,7 @@ export async function run(options: RunOptions): Promise<Outcome> {
   const { replicas, folder, bug, isTiered } = options;
   const main = bug === undefined ? MAIN : await plantedMain(bug, join(folder, "planted"));
   const isUpgrade = options.only?.includes("upgrade") ?? true;
-  const release = isUpgrade
-    ? installRelease(join(folder, "release"), LAST_RELEASE as Release)
-    : undefined;
+  const release = isUpgrade ? installRelease(join(folder, "release")) : undefined;
   const releaseMain = release?.main;
   const lab = await Lab.open({
     folder,

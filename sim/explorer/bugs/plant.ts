@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { loaderWith } from "../../bugs/loader.ts";
-import { ROOT, sourceWith } from "../../bugs/substitution.ts";
+import { changesOf, ROOT } from "../../bugs/substitution.ts";
 import * as unchanged from "../explore.ts";
 import { OVERLAP_BUGS } from "./bugs.ts";
 
@@ -8,6 +8,6 @@ import { OVERLAP_BUGS } from "./bugs.ts";
 export async function loadExplorer(bugName: string | undefined): Promise<typeof unchanged> {
   const bug = OVERLAP_BUGS.find(({ name }) => name === bugName);
   if (bug === undefined) return unchanged;
-  const load = loaderWith(join(ROOT, bug.file), await sourceWith(bug));
+  const load = loaderWith(await changesOf(bug));
   return load(join(ROOT, "sim/explorer/explore.ts")) as typeof unchanged;
 }

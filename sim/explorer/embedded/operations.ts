@@ -28,12 +28,14 @@ async function allEnded(calls: readonly Promise<unknown>[]): Promise<void> {
   await Promise.all(calls);
 }
 
-/** Reads through `engine` do not wait for a truncation. They may lose the race, but must not report damage. */
-async function readThroughEngine({ embedded: { engine } }: Program): Promise<void> {
-  for (const partition of engine.committedTopics.table.named("busy")?.partitions ?? []) {
+/** Reads of the storage engine do not wait for a truncation. They may lose the race, but must not report damage. */
+async function readThroughEngine({ log }: Program): Promise<void> {
+  for (const partition of log.committedTopics.table.named("busy")?.partitions ?? []) {
     const limitOffset = partition.nextOffset;
     if (limitOffset > 0) {
-      await engine.partition(partition).readBatches(limitOffset - 1, { maxBytes: 1, limitOffset });
+      await log.records
+        .partition(partition)
+        .readBatches(limitOffset - 1, { maxBytes: 1, limitOffset });
     }
   }
 }

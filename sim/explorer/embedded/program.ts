@@ -1,6 +1,6 @@
 import { hasCode } from "../../../src/base/index.ts";
 import { type EmbeddedLog, openLog } from "../../../src/clients/embedded/index.ts";
-import { type Log, realLogOf } from "../../../src/storage/log/index.ts";
+import type { Log } from "../../../src/storage/log/index.ts";
 import { type Bounds, type Damage, type Driver, SMALL_LOG, type Tuning } from "../driver.ts";
 import type { Machine } from "../machine/machine.ts";
 import * as model from "../model/content.ts";
@@ -28,7 +28,7 @@ export class Program implements Driver {
   private constructor(machine: Machine, embedded: EmbeddedLog, tuning: Tuning) {
     this.machine = machine;
     this.embedded = embedded;
-    this.log = realLogOf(embedded.engine);
+    this.log = embedded.storage;
     this.timeline = this.#linearizer.timeline;
     this.modelsPowerCuts = tuning.fsync !== false;
     this.#tuning = tuning;

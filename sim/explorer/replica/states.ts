@@ -79,7 +79,7 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
     resume: tail,
     isReached: (replica) => hasBacklog(replica) && merges(replica),
   },
-  // Below the sparse level, segments are rewritten instead of merged.
+  // A leader of 0.9.0 can keep the log below the sparse level. Segments are then rewritten instead of merged.
   "old-level": {
     prepare: built([records(SPARSE_LEVEL - 1), backlog(), tail]),
     isReached: (replica) => hasBacklog(replica) && replica.log.control.featureLevel < SPARSE_LEVEL,

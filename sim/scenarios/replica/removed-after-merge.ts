@@ -1,4 +1,3 @@
-import { SPARSE_LEVEL } from "../../../src/base/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { restartAll } from "../../harness/index.ts";
 import { untilFreed } from "../../replica/freed-space.ts";
@@ -27,7 +26,6 @@ export async function removedAfterMerge(): Promise<readonly Violation[]> {
   await append("large", 800);
   for (let i = 0; i < EXPIRED_COUNT; i++) await append("expired", 10);
   for (let i = 0; i < 3; i++) await append("kept", 2_000);
-  await lab.answer(lab.replica(await lab.leader()).levels.raise(SPARSE_LEVEL));
   await remove("expired", EXPIRED_COUNT);
   await untilFreed(lab);
   lab.expect("V2", "merges" in lab.cluster.counts, "no segment is merged");

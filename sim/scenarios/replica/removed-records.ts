@@ -35,11 +35,11 @@ async function valuesAt(lab: ReplicaLab, machine: ReplicaMachine, topic: string)
 }
 
 /**
- * A producer's records are removed, and the servers rewrite their segments. A new server gets the
+ * A producer's records are removed, and the servers merge their segments. A new server gets the
  * entries without the records. It must still know the offsets and the sequences, and can lead.
  */
-export async function newcomerAfterRewrites(holdsLevel: boolean): Promise<readonly Violation[]> {
-  const lab = new ReplicaLab(3, { holdsLevel });
+export async function newcomerAfterMerges(): Promise<readonly Violation[]> {
+  const lab = new ReplicaLab(3);
   const leader = await lab.leader();
   const away = await lab.follower();
   const replica = lab.replica(leader);

@@ -8,7 +8,7 @@ const TOPICS = ["kept", "a", "b"] as const;
 /** Enough for two segments. */
 const ROUNDS = 200;
 const VALUE_BYTES = 60;
-/** The new feature level reaches the followers, and they look again. */
+/** Each server searches for segments to sort in this time. */
 const SORT_MS = 3_000;
 /** Several retries of a sort. */
 const RETRIES_MS = 70_000;

@@ -70,13 +70,14 @@ export function upgradeFault(overMs: number): Fault {
   };
 }
 
-/** Finalizes the upgrade, but not before `fromMs`, so that this version first runs at the release's feature level. */
+/** Finalizes the upgrade, but not before `fromMs`, so that this version first runs without it. */
 export function finalizeFault(fromMs: number): Fault {
   let isFinalized = false;
   return {
     kind: "finalize",
     track: "upgrade",
-    title: "the upgrade is finalized, which raises the feature level",
+    title:
+      "the upgrade is finalized, which raises the feature level if this version has a higher one",
     async run(stage) {
       const { lab, histories } = stage;
       if (isFinalized || !lab.isUpgraded || histories.journal.nowMs < fromMs) return false;

@@ -1,12 +1,12 @@
 /**
  * Each round opens a new `client.queue()`. In one kind of round, jobs fail, wait for a delay, die and are redriven. In
- * the other, `cancelAll` stops them. Release 0.8.0 lacks that call, `counts` and `wait`, so they follow the upgrade.
+ * the other, `cancelAll` stops them.
  *
  * - queue-outcome: a job ends as its handler decides, and a redriven one succeeds.
  * - queue-data: the handler gets the job's id, data and priority.
  * - queue-counts: `counts` and `cancelAll` return the number of jobs.
  * - bulk-cancel: after `cancelAll`, the jobs are cancelled, and never run.
- * - redrive-rejected: this version does not reject a redrive with `GROUP_IN_USE`.
+ * - redrive-rejected: a redrive is never rejected with `GROUP_IN_USE`.
  */
 import { isDeepStrictEqual } from "node:util";
 import { hasCode, PRIORITIES } from "../../../src/base/index.ts";
@@ -35,7 +35,7 @@ const FINISHED = "finished jobs of a queue";
 const REDRIVEN = "redriven jobs of a queue";
 const CANCELLED = "jobs cancelled in bulk";
 
-type Round = (scene: Scene, queue: Queue<number>, client: Client) => Promise<void>;
+type Round = (scene: Scene, queue: Queue<number>) => Promise<void>;
 
 export interface JobHistory {
   readonly kind: (typeof KINDS)[number];
@@ -61,8 +61,8 @@ export function queues(scene: Scene): Part {
     async run() {
       await using client = scene.lab.client(CALL_MS, Infinity);
       await Promise.all([
-        inNewQueues(scene, client, "mails", runJobs, () => true),
-        inNewQueues(scene, client, "campaigns", cancelJobs, () => scene.lab.isUpgraded),
+        inNewQueues(scene, client, "mails", runJobs),
+        inNewQueues(scene, client, "campaigns", cancelJobs),
       ]);
     },
   };
@@ -73,21 +73,19 @@ async function inNewQueues(
   client: Client,
   prefix: string,
   round: Round,
-  isPossible: () => boolean,
 ): Promise<void> {
-  for (let number = 0; !scene.signal.aborted;) {
+  for (let number = 0; !scene.signal.aborted; number++) {
     await waitUnless(REST_MS, scene.signal);
-    if (!isPossible()) continue;
-    const name = `${prefix}-${number++}`;
+    const name = `${prefix}-${number}`;
     const queue = await persist(scene, () => client.queue<number>(name));
-    await round(scene, queue, client);
+    await round(scene, queue);
     await deleteTopic(scene, client, name);
     await deleteTopic(scene, client, `${name}.${queue.group}.dead`);
   }
 }
 
 /** The dying jobs share a key, and half of the rounds redrive them one by one, latest first. */
-async function runJobs(scene: Scene, queue: Queue<number>, client: Client): Promise<void> {
+async function runJobs(scene: Scene, queue: Queue<number>): Promise<void> {
   const { journal } = scene;
   const kindOf = (number: number) => KINDS[number % KINDS.length] ?? "plain";
   const jobs = newJobs().map((job) => ({
@@ -106,7 +104,7 @@ async function runJobs(scene: Scene, queue: Queue<number>, client: Client): Prom
     else succeeded.add(data);
   }, WORKER);
   const ends = await whileWorking(worker, async () => {
-    const before = await endsOf(scene, queue, client, jobs);
+    const before = await endsOf(scene, queue, jobs);
     isRepaired = true;
     const dead = jobs.filter((_, at) => before[at] === "dead").reverse();
     if (journal.countOf(FINISHED) % (2 * JOBS_PER_ROUND) === 0) {
@@ -115,7 +113,7 @@ async function runJobs(scene: Scene, queue: Queue<number>, client: Client): Prom
       await redrive(scene, () => queue.retryAll());
     }
     journal.count(REDRIVEN, dead.length);
-    return [before, await endsOf(scene, queue, client, jobs)];
+    return [before, await endsOf(scene, queue, jobs)];
   });
   for (const { id, data } of jobs) {
     const history: JobHistory = {
@@ -131,7 +129,7 @@ async function runJobs(scene: Scene, queue: Queue<number>, client: Client): Prom
 }
 
 /** No worker runs before the cancellation, so the jobs cannot change their states. */
-async function cancelJobs(scene: Scene, queue: Queue<number>, client: Client): Promise<void> {
+async function cancelJobs(scene: Scene, queue: Queue<number>): Promise<void> {
   const { journal } = scene;
   const jobs = newJobs().map((job) => ({
     ...job,
@@ -160,7 +158,7 @@ async function cancelJobs(scene: Scene, queue: Queue<number>, client: Client): P
     handled.add(data);
     reject();
   }, WORKER);
-  await whileWorking(worker, () => endsOf(scene, queue, client, [last]));
+  await whileWorking(worker, () => endsOf(scene, queue, [last]));
   await persist(scene, () => queue.cancelAll({ state: "dead" }));
   await checkCounts(scene, queue, NONE);
 
@@ -192,14 +190,11 @@ async function whileWorking<T>(worker: QueueWorker, steps: () => Promise<T>): Pr
 function endsOf(
   scene: Scene,
   queue: Queue<number>,
-  client: Client,
   jobs: readonly { readonly id: string }[],
 ): Promise<string[]> {
   const options = { timeoutMs: WAIT_MS };
   const endOf = async (jobId: string): Promise<string> => {
-    const { state } = await (scene.lab.isUpgraded
-      ? queue.wait(jobId, options)
-      : client.topic(queue.name).waitForJob(queue.group, { jobId }, options));
+    const { state } = await queue.wait(jobId, options);
     return state;
   };
   return Promise.all(jobs.map(({ id }) => persist(scene, () => endOf(id))));
@@ -207,9 +202,8 @@ function endsOf(
 
 function redrive(scene: Scene, call: () => Promise<unknown>): Promise<unknown> {
   return persist(scene, () => {
-    const { isUpgraded } = scene.lab;
     return call().catch((error: unknown) => {
-      if (isUpgraded && hasCode(error, "GROUP_IN_USE")) {
+      if (hasCode(error, "GROUP_IN_USE")) {
         scene.journal.violate("redrive-rejected", error.message);
       }
       throw error;
@@ -218,7 +212,6 @@ function redrive(scene: Scene, call: () => Promise<unknown>): Promise<unknown> {
 }
 
 async function checkCounts(scene: Scene, queue: Queue<number>, expected: JobCounts): Promise<void> {
-  if (!scene.lab.isUpgraded) return;
   const counts = await persist(scene, () => queue.counts());
   if (isDeepStrictEqual({ ...counts }, expected)) return;
   const message = `${queue.name} has ${JSON.stringify(counts)}, not ${JSON.stringify(expected)}`;
