@@ -1,6 +1,6 @@
 import { access } from "node:fs/promises";
 import * as path from "node:path";
-import { FEATURE_LEVEL_MAX, NO_MEMBERS, ProglogError, soleVoter } from "#base";
+import { NO_MEMBERS, ProglogError, soleVoter } from "#base";
 import type { Observer } from "#base";
 import { inflateInChunks } from "#storage/compression";
 import { directoryError, isDiskError, Log, openDataDirectory, syncDirectory } from "#storage/log";
@@ -101,9 +101,7 @@ export async function openDataLog(
     if (disk === undefined && !readOnly) await warnOfLostNames(directory.path, observer);
     if (disk === undefined && !directory.isLocked) warnOfNoLock(directory.path, observer);
     const { name, replicaId, clusterId } = directory.meta;
-    // An older release may have begun the archive, so a restored log never has the creation mark.
-    const creationLevel = options.restores === true ? 0 : FEATURE_LEVEL_MAX;
-    const alone = { configuration: soleVoter({ replicaId, name }), vote: replicaId, creationLevel };
+    const alone = { configuration: soleVoter({ replicaId, name }), vote: replicaId };
     const isShared = hasOthers || (await hadOthers?.(name)) === true;
     const producers = new ProducerTable();
     const log = await Log.open({

@@ -9,7 +9,7 @@ import { LimitLog } from "./report/limit-log.ts";
 
 /** Logging, metrics and tracing options that are passed in code, rather than through the server's configuration. */
 export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporters" | "env"> {
-  /** An additional observer that receives all events and metrics. */
+  /** @internal An additional observer that receives all events and metrics. */
   readonly observer?: Observer | undefined;
   /** Where to write log lines. Set `isTTY` for a terminal. */
   readonly logs?: (LineSink & { readonly isTTY?: boolean }) | undefined;

@@ -21,22 +21,3 @@ export async function reading<T>(call: () => Promise<T>): Promise<T> {
     return throwToCaller(readError(error));
   }
 }
-
-/**
- * Returns the offset after the last record that was acknowledged to any client before this call. It reads an offset
- * that cannot exist, and takes the log's end from the `OFFSET_OUT_OF_RANGE` error. That value is up to date even on a
- * follower, because a server checks with the leader before it returns this error.
- */
-export async function endByError(read: (offset: number) => Promise<unknown>): Promise<number> {
-  try {
-    await read(Number.MAX_SAFE_INTEGER);
-  } catch (error) {
-    const { code, details } = ProglogError.from(error);
-    if (code === "OFFSET_OUT_OF_RANGE") return Number(details["next"]);
-    throw error;
-  }
-  throw new ProglogError(
-    "INTERNAL",
-    "cannot determine the end of the log: the server unexpectedly returned a record for the highest possible offset",
-  );
-}

@@ -58,7 +58,6 @@ async function start(machine: Machine, machines: readonly Machine[], world: Worl
   const opening = Bootstrapper.open({
     own: machine.member,
     expect: world.expect,
-    creationLevelOf: () => 9,
     observer: silentObserver,
     random,
     clock: {
@@ -264,7 +263,6 @@ describe("servers with the same --bootstrap-expect", () => {
     const bootstrapper = await Bootstrapper.open({
       own: { name: "a", replicaId: 1 },
       expect: 2,
-      creationLevelOf: () => 9,
       observer: silentObserver,
       calls: { handle: () => undefined, call: () => Promise.resolve(Uint8Array.of(0, 2)) },
       clock: {

@@ -22,8 +22,6 @@ export interface BootstrapperDeps {
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** The other servers that gossip reports as alive. */
   readonly seen: () => readonly ConfigurationMember[];
-  /** See `Releases.creationLevelOf`. */
-  readonly creationLevelOf: (founders: readonly ConfigurationMember[]) => number;
   /** Whether this server belongs to a cluster or has entries in its log. */
   readonly hasState: () => boolean;
   /**
@@ -166,10 +164,9 @@ export class Bootstrapper {
   }
 
   async #propose(members: readonly ConfigurationMember[]): Promise<void> {
-    const { own, observer, creationLevelOf } = this.#deps;
+    const { own, observer } = this.#deps;
     const clusterId = newClusterId(this.#random);
-    const creationLevel = creationLevelOf(members);
-    const proposal: Proposal = { clusterId, proposer: own, members, creationLevel };
+    const proposal: Proposal = { clusterId, proposer: own, members };
     // Check `hasState` again before proposing, because an existing cluster may have added this server in the meantime.
     const bound = await this.#change((state) =>
       state.kind === "idle" && !this.#deps.hasState() ? { kind: "proposed", proposal } : state,

@@ -37,6 +37,8 @@ export interface AgentGossipOptions {
   readonly onConflictLost: (error: ProglogError) => void;
   /** Called if an operator makes this server leave (`serf leave`). The server must be closed then. */
   readonly onLeaveAsked: () => void;
+  /** While this returns true, the snapshot in the data directory is not replaced. */
+  readonly keepsSnapshot: () => boolean;
   readonly profile: Profile | undefined;
 }
 
@@ -64,6 +66,7 @@ export async function startGossip(
   let started: Membership | undefined;
   try {
     const { name } = facts;
+    const file = snapshotIn(config.dataDir);
     const membership = await Membership.start({
       name,
       address: await advertised(config, socket.address),
@@ -73,7 +76,10 @@ export async function startGossip(
       codec: serfCodec,
       compileExpression,
       addresses: { resolve: resolveHost, format: formatIp },
-      snapshot: snapshotIn(config.dataDir),
+      snapshot: {
+        read: () => file.read(),
+        write: (text) => (options.keepsSnapshot() ? Promise.resolve() : file.write(text)),
+      },
       observer: log,
       profile: options.profile,
       onConflictLost: options.onConflictLost,

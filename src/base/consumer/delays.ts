@@ -14,7 +14,7 @@ import { utf8Length } from "../utf8.ts";
 /** The header in which the server stores a job's id. A client that sets it does not claim the id. */
 export const JOB_ID_HEADER = "proglog-job-id";
 
-/** The partition for job ids in an internal topic of delayed records. Adding it needs `JOB_IDS_LEVEL`. */
+/** The partition for job ids in an internal topic of delayed records. */
 export const JOB_ROWS_PARTITION = 2;
 
 /**
@@ -29,7 +29,9 @@ const AMBIGUOUS_ZONE = /^(?!UTC|UCT|GMT|CET|EET|MET|WET)[a-z]{3}$/i;
  */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   if (topic === DEFAULT_TOPIC) {
-    const what = changes.some(({ jobId }) => jobId !== undefined) ? "jobId" : "delays or dedupeId";
+    const what = changes.some(({ jobId }) => jobId !== undefined)
+      ? "jobId"
+      : "delays, cron, id or dedupeId";
     throw rejected(`the topic "${DEFAULT_TOPIC}" does not support ${what}: use another topic`);
   }
   checkTopicName(topic);

@@ -1,4 +1,4 @@
-import { parseBoundedJson, ProglogError, withFields } from "#base";
+import { parseBoundedJson, ProglogError } from "#base";
 import type { Configuration, ConfigurationMember } from "#base";
 import * as raftLimits from "../raft/limits.ts";
 
@@ -9,8 +9,6 @@ export interface Proposal {
   readonly proposer: ConfigurationMember;
   /** Sorted by name; includes the proposer. */
   readonly members: readonly ConfigurationMember[];
-  /** The cluster's creation mark (`Log.creationLevel`). Releases up to 0.8.0 ignore and omit it. */
-  readonly creationLevel?: number;
 }
 
 /**
@@ -132,15 +130,10 @@ export function decodeProposal(bytes: Uint8Array): Proposal {
 }
 
 function proposalOf(value: unknown): Proposal {
-  const { clusterId, proposer, members, creationLevel } = (value ?? {}) as Partial<
-    Record<string, unknown>
-  >;
+  const { clusterId, proposer, members } = (value ?? {}) as Partial<Record<string, unknown>>;
   if (typeof clusterId !== "string" || !/^[0-9a-f]{32}$/.test(clusterId)) throw malformed();
   if (!Array.isArray(members) || members.length > raftLimits.raftMembersMax) throw malformed();
-  const proposal = { clusterId, proposer: memberOf(proposer), members: members.map(memberOf) };
-  if (creationLevel === undefined) return proposal;
-  if (typeof creationLevel !== "number" || creationLevel !== creationLevel >>> 0) throw malformed();
-  return withFields(proposal, { creationLevel });
+  return { clusterId, proposer: memberOf(proposer), members: members.map(memberOf) };
 }
 
 function memberOf(value: unknown): ConfigurationMember {

@@ -24,8 +24,6 @@ export async function recoverAlone(
 ): Promise<{ readonly before: readonly ConfigurationMember[] }> {
   const { configuration } = log.hardState;
   const before = membersOf(configuration);
-  // The lost members may have seen an older release that this replica has not.
-  await log.saveCreationLevel(0);
   await log.repairs.loseSkipsThatNeedMore(log.lastIndex);
   const term = Math.max(log.hardState.term, log.lastTerm) + 1;
   await log.saveHardState(withFields(log.hardState, { term, vote: member.replicaId }));

@@ -61,7 +61,7 @@ export const PEER_METHODS = {
   readLease: 28,
   /** The leader asks a server to apply everything that is committed, and to reply afterwards. */
   catchUp: 29,
-  /** Before the feature level rises, the leader checks that a server is running, and asks for its creation mark. */
+  /** Before the feature level rises, the leader checks that a server is running. */
   confirmRise: 30,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;

@@ -5,7 +5,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { PeerComplaints } from "./complaints.ts";
 import type { Frame } from "./frame.ts";
-import type { Hello, HelloResponse } from "./hello.ts";
+import type { Hello, HelloResponse, PeerIdentity } from "./hello.ts";
 import { OutgoingConnection } from "./outgoing.ts";
 
 export interface ChannelDeps {
@@ -13,6 +13,8 @@ export interface ChannelDeps {
   readonly hello: () => Hello;
   /** Opens a connection. Rejects if `signal` is aborted. */
   readonly dial: (signal: AbortSignal) => Promise<Duplex>;
+  /** See `PeerLinkOptions.rejects`. */
+  readonly rejects?: ((peer: PeerIdentity) => string | undefined) | undefined;
   readonly onResponse: (response: HelloResponse) => void;
   /** Called when a message was dropped. */
   readonly onUnreachable: () => void;
@@ -251,7 +253,12 @@ export class PeerChannel {
   }
 
   #handleResponse(response: HelloResponse): void {
-    this.#wasRejected = response.kind === "refused";
+    const reason = response.kind === "welcome" ? this.#deps.rejects?.(response.from) : undefined;
+    this.#wasRejected = response.kind === "refused" || reason !== undefined;
+    if (reason !== undefined) {
+      this.#connection?.cut(reason);
+      return;
+    }
     this.#deps.onResponse(response);
     if (response.kind === "refused") return;
     this.#openedAt = this.#deps.clock.monotonic();

@@ -51,7 +51,7 @@ test("a hello and its answers have the released bytes", () => {
 
 test("the held level and the version follow the released bytes", () => {
   const from = { ...FROM, program: { heldLevel: 5, version: "1" } };
-  const end = bytesOf("05000000 010031");
+  const end = bytesOf("05000000 010031 09000000");
   const hello = Buffer.concat([HELLO_BYTES, end]);
   assert.deepEqual(bodyOf(encodeHello({ ...HELLO, from })), hello);
   assert.deepEqual(decodeHello(hello).from, from);
@@ -61,10 +61,10 @@ test("the held level and the version follow the released bytes", () => {
   assert.deepEqual(decodeHelloResponse(answer), welcome);
 });
 
-test("the creation mark follows the version, and later fields are ignored", () => {
-  const from = { ...FROM, program: { heldLevel: 5, version: "1", creationLevel: 9 } };
-  const hello = Buffer.concat([HELLO_BYTES, bytesOf("05000000 010031 09000000")]);
-  assert.deepEqual(bodyOf(encodeHello({ ...HELLO, from })), hello);
+test("the fields after the version are optional, and ignored", () => {
+  const from = { ...FROM, program: { heldLevel: 5, version: "1" } };
+  const hello = Buffer.concat([HELLO_BYTES, bytesOf("05000000 010031")]);
+  assert.deepEqual(decodeHello(hello).from, from);
   assert.deepEqual(decodeHello(Buffer.concat([hello, bytesOf("010203")])).from, from);
 });
 

@@ -2,7 +2,7 @@
  * The handshake on a connection between replicas. Its format is the same in all versions, because
  * it negotiates the protocol version. New fields can only be added at the end.
  */
-import { FieldReader, FieldWriter, ProglogError, withFields } from "#base";
+import { BASE_LEVEL, FieldReader, FieldWriter, ProglogError, withFields } from "#base";
 import type { ReplicaId } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
 import { FRAME_HEAD_BYTES, RAFT_MAGIC, sealFrame } from "./frame.ts";
@@ -23,7 +23,7 @@ export interface PeerIdentity {
   readonly replicaId: ReplicaId;
   /** The highest feature level that the server's release supports. */
   readonly featureLevelMax: number;
-  /** The server's version information. Releases up to 0.4.0 do not send it. */
+  /** Optional on the wire, so that a server that is too old to send it can be told why it is rejected. */
   readonly program?: PeerProgram;
   /** True if the server may have lost data that it had acknowledged. */
   readonly damaged: boolean;
@@ -36,8 +36,6 @@ export interface PeerProgram {
   /** The highest feature level to which the operator allows the log to be raised. */
   readonly heldLevel: number;
   readonly version: string;
-  /** The server's copy of the creation mark (`Log.creationLevel`). Releases up to 0.8.0 do not send it. */
-  readonly creationLevel?: number;
 }
 
 export interface Hello {
@@ -167,17 +165,15 @@ function writeProgram(writer: FieldWriter, { program }: PeerIdentity): void {
   if (program === undefined) return;
   writer.u32(program.heldLevel);
   writeText(writer, program.version);
-  if (program.creationLevel !== undefined) writer.u32(program.creationLevel);
+  // Release 0.9.0 reads this as the level up to which its cluster needs no `finalize`. Without it, a 0.9.0 leader would
+  // reject the first use of its own features during a rolling upgrade.
+  writer.u32(BASE_LEVEL);
 }
 
 function withProgram(identity: PeerIdentity, reader: FieldReader): PeerIdentity {
   if (reader.isAtEnd) return identity;
   const program = { heldLevel: reader.u32(), version: readText(reader) };
-  return withFields(identity, { program: withCreationLevel(program, reader) });
-}
-
-function withCreationLevel(program: PeerProgram, reader: FieldReader): PeerProgram {
-  return reader.isAtEnd ? program : withFields(program, { creationLevel: reader.u32() });
+  return withFields(identity, { program });
 }
 
 /** Writes a length-prefixed UTF-8 string, truncated to `peerNameBytesMax` bytes. */

@@ -54,6 +54,8 @@ export interface PeerLinkOptions {
   /** Called with the peer's response to the hello: its identity, or the reason for a rejection. */
   readonly onResponse?:
     ((member: ConfigurationMember, response: HelloResponse) => void) | undefined;
+  /** Returns why a peer that has accepted the hello must not get any messages; undefined if it may. */
+  readonly rejects?: ((peer: PeerIdentity) => string | undefined) | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
@@ -108,6 +110,7 @@ export class PeerLink implements AsyncDisposable {
           log,
         }),
         dial: reach,
+        rejects: options.rejects,
         onResponse: (response) => {
           if (response.kind === "welcome") suspectHost = undefined;
           onResponse?.(member, response);
