@@ -85,7 +85,9 @@ async function partitionOf(client: Client, name: string, partition: number): Pro
   const topic = client.topic(name, { partition });
   const { lowest, next } = await topic.offsets();
   const records: unknown[][] = [];
-  for await (const { offset, timestampMs, key, value, headers } of topic.records()) {
+  // A linearizable read would wait for the transaction that the fixtures leave open.
+  const stream = topic.records({ consistency: "stale" });
+  for await (const { offset, timestampMs, key, value, headers } of stream) {
     const plain = headers.map((header) => [header.key, text(header.value)]);
     records.push([offset, timestampMs, text(key), text(value), plain]);
   }
