@@ -174,11 +174,6 @@ test("a transaction can end above the limit, and its aborted records do not bloc
   await producer.disconnect();
 });
 
-test("the limit needs feature level 8", async (t) => {
-  const agent = await startServer(t, { featureLevelMax: 7 });
-  await using client = connect(agent.rpcAddress);
-  await assert.rejects(client.createTopic("mails", LIMITED), /feature level 8/);
-});
 
 test("the disk warning names the largest hold first, and its advice works without room for progress", async (t) => {
   let freeBytes = 2 ** 40;

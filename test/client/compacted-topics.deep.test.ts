@@ -42,7 +42,7 @@ async function contentOf(client: Client): Promise<string> {
   return records.join(" ");
 }
 
-test("--compact sets the policy, keeps retention, and enables a topic of 0.2.0", async () => {
+test("--compact sets the policy, keeps retention, and enables a topic without compaction.enabled", async () => {
   await using server = await startTestServer();
   const client = server.client();
   const stateOf = async (name: string): Promise<string> => {
@@ -77,7 +77,7 @@ test("--delete does not guess the partition of its key", async () => {
   assert.equal(await cli(server, "consume t -p all --format columns"), "2\t0\tc\t1\n2\t1\tc\t\n");
 });
 
-test("copies of a topic of 0.2.0 are not compacted, and those of a new one are", async () => {
+test("copies of a topic without compaction.enabled are not compacted, and those of a new one are", async () => {
   await using from = await startTestServer();
   await using to = await startTestServer();
   for (const name of ["old", "new"]) await cli(from, `topic create ${name} --compact`);

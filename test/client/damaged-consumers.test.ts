@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import {
   CONSUMERS_TOPIC,
   delayedTopicOf,
@@ -29,7 +28,7 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   await client.topic("orders").produce({ value: "later" }, { delayMs: 86_400_000 });
   await work("billing");
   const gate = { enter: () => undefined, leave: () => undefined };
-  await new ClusterLog(replicaBehind(replica), { gate, ask: () => assert.fail() }).appendBatch(
+  await new ClusterLog(replica, { gate, ask: () => assert.fail() }).appendBatch(
     encodeBatch([{ value: Uint8Array.of(1, 99) }], { nowMs: 1 }),
     { to: { topic: CONSUMERS_TOPIC, partition: 0 } },
   );
@@ -45,7 +44,7 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   assert.ok((await run("group describe billing")).stderr.includes(REMEDY));
   assert.ok((await http("/v1/status")).includes(REMEDY));
 
-  const ordersId = replicaBehind(replica).topicTable.named("orders")?.id ?? assert.fail();
+  const ordersId = replica.topicTable.named("orders")?.id ?? assert.fail();
   for (const intact of [GROUPS_TOPIC, delayedTopicOf(ordersId)]) {
     await assert.rejects(client.deleteTopic(intact), /force: true/);
   }

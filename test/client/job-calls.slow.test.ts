@@ -12,7 +12,7 @@ import type {
   CreateTopicOptions,
   Delivery,
   JobReference,
-  ListedState,
+  ListableState,
   Topic,
 } from "../../src/clients/node/index.ts";
 import { WorkCalls } from "../../src/server/service/index.ts";
@@ -62,7 +62,7 @@ async function start(
     cli: (words: string) =>
       succeeds([...words.split(" "), "--topic", "jobs", "--address", rpcAddress]),
     stateOf: async (job: JobReference) => (await jobs.jobState(GROUP, job)).state,
-    list: (state: ListedState) => all(jobs.jobs(GROUP, { state })),
+    list: (state: ListableState) => all(jobs.jobs(GROUP, { state })),
     /** Returns the ids of the jobs that ran. */
     drain: async (handler?: (record: Delivery) => unknown) => {
       const ids: unknown[] = [];
@@ -262,17 +262,6 @@ for (const kind of ["node", "browser"] as const) {
     assert.equal(await stateOf({ jobId: "a" }), "cancelled");
   });
 
-  test(`${kind}: below feature level 8, ids are rejected and delayed jobs are unknown`, async (t) => {
-    const { jobs, stateOf } = await start(t, kind, {}, { featureLevelMax: 7 });
-    await assert.rejects(jobs.produce(JOB, { jobId: "a" }), /feature level 8/);
-    for (const options of [{ delayMs: HOUR_MS }, { dedupeId: "a" }]) {
-      const result = stored(await jobs.produce(JOB, options));
-      assert.deepEqual(
-        [await stateOf(result), (await jobs.waitForJob(GROUP, result)).state],
-        ["unknown", "unknown"],
-      );
-    }
-  });
 
   test(`${kind}: lists cover all pages and large records, and their dead jobs can be retried`, async (t) => {
     const { client, jobs, drain, list } = await start(t, kind, {

@@ -132,7 +132,7 @@ test("with damaged group state, only topics that wait for no group lose records"
   await client.createTopic("logs", { retention: { bytes: 1, keepUnfinished: false } });
   for (const topic of ["jobs", "logs"]) await produce(topic, ["a", "b"]);
   await client.topic("jobs").consumer("mailer", ONCE).run(rejectBad);
-  await agent.replica.append(
+  await agent.replica.appends.append(
     { value: Uint8Array.of(99) },
     { to: { topic: CONSUMERS_TOPIC, partition: 0 } },
   );
@@ -162,10 +162,9 @@ test("on a full disk, the warning names the group, and its workers can drain the
   assert.deepEqual(await retain("jobs"), [2]);
 });
 
-test("the setting is rejected with compaction, and below feature level 7", async (t) => {
-  const { client } = await start(t, { featureLevelMax: 6 });
+test("the setting is rejected with compaction, and with an unknown value", async (t) => {
+  const { client } = await start(t);
   await assert.rejects(client.createTopic("jobs", { ...KEEP, compact: true }), /a compacted topic/);
-  await assert.rejects(client.createTopic("jobs", KEEP), /feature level 7/);
   const settings = { "retention.unfinished": "Keep" };
   await assert.rejects(client.createTopic("jobs", { settings }), /"workers", "keep" or "delete"/);
 });

@@ -4,7 +4,6 @@ import { cpSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { AgentConfig } from "../../src/agent/index.ts";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import * as browser from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import type { JobPosition } from "../../src/clients/node/index.ts";
@@ -70,7 +69,7 @@ for (const topic of ["jobs", "default"]) {
     const ofB = await b.finishOne();
     const ofTwin = await (await start("twin", { nodeName: "b" })).finishOne();
     assert.deepEqual([ofB.offset, ofTwin.offset], [lost.offset, lost.offset]);
-    assert.equal(b.agent.replica.featureLevel, a.agent.replica.featureLevel);
+    assert.equal(b.agent.replica.levels.current, a.agent.replica.levels.current);
 
     await b.cli("backup", servers.path("second"));
     const lostLater = await b.finishOne();
@@ -96,7 +95,7 @@ test("jobs keep their state through take-overs of an archive, and in a restore t
   const archiving = { archive: servers.archive, archiveRestore: true };
   const a = await start("a", archiving);
   const early = await a.finishOne();
-  const index = a.agent.replica.committedIndex;
+  const index = a.agent.replica.consensus.commitIndex;
   const late = await a.finishOne();
   await untilArchived(a.agent);
   await a.agent.close();
@@ -195,10 +194,6 @@ test("every kind of produce() tells a job from its successor in a recreated topi
     assert.equal((await fetch(`http://${rpcAddress}/v1/jobs/state?${query}`)).status, 400);
   });
 
-  await t.test("an older follower gets no receipt, which it could not decode", async (t) => {
-    t.mock.getter(replicaBehind(follower.replica).levels, "hasForwardedReceipts", () => false);
-    assert.deepEqual(await web.topic("jobs").produce(JOB), { offset: 8 });
-  });
 });
 
 test("a finished job stays finished after its deletion from a partition with transactions", async (t) => {

@@ -3,20 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HttpLog } from "../../src/clients/browser/index.ts";
 import type {
-  JobAnswer,
-  JobInfo,
   JobPosition,
   JobState,
   JobStatus,
-  ProduceAnswer,
-  SelectedPartition,
   Topic,
   WholeTopic,
 } from "../../src/clients/node/index.ts";
 
 const JOB = { value: "job" };
 
-/** Programs written for 0.7.0 extend and build these types. */
 interface Row extends JobStatus {
   readonly position: JobPosition;
 }
@@ -33,6 +28,8 @@ async function uses(
   (await whole.produce(JOB, { jobId: 7, priority: "high" })).partition satisfies number;
   (await whole.typed<number>().produce(1, { jobId: 7, key: "k" })).partition satisfies number;
   (await web.produce(JOB, { jobId: "a" })).duplicate satisfies boolean;
+  const { partition, heldBy } = await topic.produce(JOB, { jobId });
+  [partition, heldBy] satisfies [number | undefined, string | undefined];
   const delayed = await topic.produce(JOB, { jobId, delayMs: 1 });
   // @ts-expect-error A delayed job has no offset yet.
   delayed.offset satisfies number;
@@ -59,8 +56,6 @@ async function uses(
   priority satisfies "high" | "normal" | "low" | undefined;
   await whole.reschedule({ jobId }, { delayMs: 0 });
   await web.cancel(delayed);
-  // @ts-expect-error The record needs the option.
-  (await topic.jobState("g", delayed)).record satisfies unknown;
   const found = await whole.jobState("g", { offset: 0 }, { record: jobId === undefined });
   found.record?.text() satisfies string | undefined;
   const dead = await web.jobState("g", { jobId }, { record: true });
@@ -70,14 +65,3 @@ async function uses(
 }
 
 test("checking a job's state narrows its type", () => assert.ok(uses));
-
-async function annotates(topic: Topic): Promise<void> {
-  const deduplicated: JobAnswer = await topic.produce(JOB, { dedupeId: "a" });
-  deduplicated.offset satisfies number | undefined;
-  const result: ProduceAnswer & SelectedPartition = await topic.produce(JOB);
-  result.partition satisfies number | undefined;
-  const status: JobInfo = await topic.waitForJob("g", result);
-  if (status.state === "dead") status.letterOffset satisfies number;
-}
-
-test("the annotations in the upgrade notes restore the types of 0.8.0", () => assert.ok(annotates));

@@ -1,7 +1,6 @@
 /** Each way to append keys meets each change of the partitions, in a cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { connect, text } from "../../src/clients/node/index.ts";
 import type { Client, ProducerOptions } from "../../src/clients/node/index.ts";
@@ -109,7 +108,7 @@ test("keys are placed again, once and in order", async (t) => {
   for (const [writerName, open] of Object.entries(WRITERS)) {
     await t.test(`by ${writerName}`, async (t) => {
       await Promise.all(CHANGES.map((change) => check(leader.rpcAddress, open, change)));
-      const forwarded = t.mock.getter(replicaBehind(follower.replica).levels, "isPlacementChecked");
+      const forwarded = t.mock.getter(follower.replica.levels, "isPlacementChecked");
       await Promise.all(CHANGES.map((change) => check(follower.rpcAddress, open, change)));
       assert.ok(forwarded.mock.callCount() > 0, "the follower has forwarded appends");
     });
@@ -138,7 +137,7 @@ test("keys are placed again, once and in order", async (t) => {
   await t.test(
     "by a follower that catches up first, if the next leader may be older",
     async (t) => {
-      t.mock.getter(replicaBehind(replica).levels, "isPlacementAlwaysChecked", () => false);
+      t.mock.getter(replica.levels, "isPlacementAlwaysChecked", () => false);
       const barrier = t.mock.method(ClusterLog.prototype, "readBarrier");
       await admin.createTopic("mixed", { partitions: 4 });
       await overHttp.topic("mixed", { partition: "all" }).produceAll(records);
@@ -147,13 +146,4 @@ test("keys are placed again, once and in order", async (t) => {
     },
   );
 
-  await t.test("by a follower that catches up first, if the leader is older", async (t) => {
-    t.mock.getter(replicaBehind(replica).levels, "isPlacementChecked", () => false);
-    const appendAll = t.mock.method(leader.replica.appends, "appendAll");
-    await admin.createTopic("older", { partitions: 4 });
-    await overHttp.topic("older", { partition: "all" }).produceAll(records);
-    const batches = appendAll.mock.calls.flatMap((call) => call.arguments[0]);
-    assert.deepEqual(new Set(batches.map(({ to }) => to.partitionCount)), new Set([undefined]));
-    await assertPlaced(admin, "older", 4, records);
-  });
 });

@@ -64,7 +64,7 @@ test("behind a backlog, an urgent job is the next that a worker gets", async (t)
   }
 });
 
-test("a topic keeps its priorities and its partitions, and needs feature level 8", async (t) => {
+test("a topic keeps its priorities and its partitions", async (t) => {
   const { client } = await start(t);
   await client.createTopic("plain", { partitions: 3 });
   const set = (name: string, value: string) =>
@@ -82,8 +82,6 @@ test("a topic keeps its priorities and its partitions, and needs feature level 8
     /one for each/,
   );
   await client.changeTopic("jobs", { retention: { ms: 60_000 } });
-  await using held = connect((await startServer(t, { featureLevelMax: 7 })).rpcAddress);
-  await assert.rejects(held.createTopic("x", { priorities: true }), /feature level 8/);
 });
 
 test("without a priority, every key is normal, and a read by offset needs a partition", async (t) => {
@@ -104,10 +102,10 @@ test("without a priority, every key is normal, and a read by offset needs a part
   await producer.flush();
   await client.produceAll([{ topic: "jobs", ...ALL, records: KEYED }]);
   assert.deepEqual(await countsIn(client), [42, 0, 0]);
-  // An older client spreads keys over all partitions, until this error corrects it.
+  // A client that is unaware of priorities spreads keys over all partitions, until this error corrects it.
   const to = { topic: "jobs", partition: 1, partitionCount: 3 };
   await assert.rejects(
-    agent.replica.appendBatch(encodeBatch([{ value: null }], { nowMs: 1 }), { to }),
+    agent.replica.appends.appendBatch(encodeBatch([{ value: null }], { nowMs: 1 }), { to }),
     (error) => partitionCountIn(error, "jobs") === 1,
   );
   assert.equal(warnings.join(), "");

@@ -223,7 +223,3 @@ test("topic-keep-unfinished is copied into new topics, except compacted ones and
   assert.deepEqual(kept, ["delayed", "explicit", "implicit", "initial", "kafka", "kafka-auto"]);
 });
 
-test("topic-keep-unfinished conflicts with a feature level below 7", async () => {
-  const settings = { topicKeepUnfinished: true, featureLevelMax: 6 };
-  await assert.rejects(startTestServer({ settings }), /needs feature level 7/);
-});

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { AgentConfig } from "../../src/agent/index.ts";
-import { ASSIGNED_TOPICS_LEVEL, ProglogError, systemClock } from "../../src/base/index.ts";
+import { ProglogError, systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { Retention } from "../../src/cluster/replica/retention.ts";
 import { GuardedRemovals } from "../../src/cluster/replica/unfinished/guarded-removals.ts";
@@ -158,8 +158,8 @@ test("a Kafka group that has left without a commit is shown, and holds records f
 });
 
 /** Runs `afterKafkaConsumer`, replaces the group's entries by a snapshot, and restarts without a Kafka port. */
-async function afterRestart(t: TestContext, featureLevelMax: number) {
-  const settings = { dataDir: join(folder, String(featureLevelMax)), featureLevelMax };
+async function afterRestart(t: TestContext) {
+  const settings = { dataDir: join(folder, "restart") };
   const { agent, rewrite } = await afterKafkaConsumer(t, settings);
   assert.ok(await rewrite());
   await agent.close();
@@ -170,13 +170,9 @@ async function afterRestart(t: TestContext, featureLevelMax: number) {
 }
 
 test("its hold survives a snapshot and a restart without a Kafka port, until it is deleted", async (t) => {
-  const { cli, retain } = await afterRestart(t, ASSIGNED_TOPICS_LEVEL);
+  const { cli, retain } = await afterRestart(t);
   assert.equal(await retain("jobs"), 0);
   await cli("group", "delete", "billing", "--topic", "jobs");
   assert.equal(await retain("jobs"), 2);
 });
 
-test("below the feature level, a snapshot does not store the hold", async (t) => {
-  const { retain } = await afterRestart(t, ASSIGNED_TOPICS_LEVEL - 1);
-  assert.equal(await retain("jobs"), 2);
-});

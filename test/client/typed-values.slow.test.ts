@@ -322,7 +322,7 @@ test("a generated default makes no new version", async () => {
   }
 });
 
-test("a program whose schema 0.4.0 has registered still starts, at each level", async () => {
+test("a program whose schema is registered verbatim still starts, at each level", async () => {
   for (const compatibility of ["BACKWARD", "FULL_TRANSITIVE"]) {
     const schema = Loose.extend({ id: z.string().default(() => String(clock++)) });
     const released = JSON.stringify(schema["~standard"].jsonSchema.input({ target: "draft-07" }));

@@ -69,7 +69,7 @@ describe("warnings", () => {
       await using log = await openLog(makeFolder(t), options);
       await log.createTopic("kept", { settings: { "retention.ms": "unlimited" } });
       await log.createTopic("emptied", { settings: { "retention.bytes": "0" } });
-      assert.deepEqual(log.engine.topics.named("kept")?.settings, { "retention.ms": "-1" });
+      assert.deepEqual(log.storage.topics.named("kept")?.settings, { "retention.ms": "-1" });
     });
     assert.equal(seen.length, 2);
     assert.match(

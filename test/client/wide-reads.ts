@@ -4,7 +4,7 @@ import type { Client, TopicStream } from "../../src/clients/node/index.ts";
 const PARTITIONS = 35;
 const RECORDS = 200;
 
-/** Creates a topic with many partitions, and reads it in several ways. Either side can be of release 0.3.0. */
+/** Creates a topic with many partitions, and reads it in several ways. */
 export async function checkWideReads(client: Client, name: string): Promise<void> {
   await client.createTopic(name, { partitions: PARTITIONS });
   const topic = client.topic(name, { partition: "all" });

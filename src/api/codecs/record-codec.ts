@@ -97,7 +97,7 @@ function readHeader(reader: ProtoReader): RecordHeader {
 
 /**
  * Returns null if the `null_value` flag is set, and otherwise `value`. An absent value cannot stand for null, because
- * older clients also omit the field when the value is empty.
+ * protobuf clients also omit the field when the value is empty.
  */
 function valueOf(value: Uint8Array, isNull: boolean, name: string): Uint8Array | null {
   if (!isNull) return value;

@@ -100,7 +100,7 @@ export function responseFromJson<Name extends ControlMethodName>(
   json: Plain,
 ): ControlResponse<Name> {
   const { response } = SIGNATURES[name];
-  // Only the first field is checked, because an older server may not send the later fields.
+  // Only the first field is checked, because a server of the previous release may lack later fields.
   const [first] = fieldsOf(response);
   if (first !== undefined && json[first.json] === undefined) throw unreadable();
   return renamed(json, response);

@@ -122,8 +122,8 @@ function valueToJson(field: Field, value: unknown, writers: object): string {
  * string or boolean defaults to zero, empty or false.
  *
  * Throws `INTERNAL` if a value has the wrong type, or if a list, an object or a required field is missing. If you add a
- * list or an object to a released response, mark it `absent` or `isSparse`. Otherwise responses from older servers fail
- * to decode.
+ * list or an object to a released response, mark it `absent` or `isSparse`. Otherwise responses from the previous
+ * release fail to decode.
  */
 export function fromJson<Name extends keyof Messages>(
   message: Name,

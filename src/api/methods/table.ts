@@ -93,8 +93,8 @@ export interface Method<Name extends ControlMethodName> {
   readonly errors?: readonly (404 | 409 | 429)[];
   /**
    * If set, the wildcard `*` in the CORS allow list is enough for a web page to call this method. Normally, a method
-   * that changes state requires the page's origin to be listed by name. This flag is set for methods that already
-   * accepted the wildcard in 0.3.0, and for methods whose effect is comparable to an append.
+   * that changes state requires the page's origin to be listed by name. This flag marks the exceptions, such as
+   * methods whose effect is comparable to an append.
    */
   readonly anyOrigin?: true;
 }
@@ -187,8 +187,6 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     slow: true,
     checked: (request) => ({ ...request, to: request.to || request.from + 1 }),
   },
-  // This cannot be a `key` field of `EraseRecords`. An older server would ignore the unknown field, and erase the
-  // record at offset 0 instead.
   EraseKey: {
     ...RECORDS_METHOD,
     slow: true,
@@ -204,8 +202,6 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/topics/delayed",
     errors: [404],
   },
-  // This is a separate method because `ListDelayed` could not be extended safely: an older leader would silently ignore
-  // the new request fields `after` and `schedules`.
   ListPending: { ...READS_PENDING, http: "GET /v1/topics/pending/list" },
   GetPending: { ...READS_PENDING, checked: withValidId, http: "GET /v1/topics/pending" },
   Reschedule: {

@@ -81,10 +81,7 @@ export class Endpoint {
   readonly #credentials: BrowserOptions["credentials"];
   readonly #authorization: string | undefined;
   readonly #tokens: TokenSource | undefined;
-  /**
-   * Names the client in the `Accept` header. A header of its own would need a CORS preflight for every URL, and servers
-   * up to 0.7.0 would not allow it.
-   */
+  /** Names the client in the `Accept` header. A header of its own would need a CORS preflight for every URL. */
   readonly #acceptParameter: string;
   /**
    * The end offset of this client's latest append, by topic and partition. Reads wait for this offset, so that the

@@ -1,16 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TestContext } from "node:test";
-import { invalid, linkTestServer, type LinkedServer } from "#base";
+import { linkTestServer, type LinkedServer } from "#base";
 import { adminPorts } from "./administration.ts";
 import { Endpoint } from "./endpoint.ts";
 import { prioritiesOf } from "./priorities.ts";
 
 const ADDRESS = "http://127.0.0.1:1";
 
-/** A client that has looked up the topic `jobs`. Time stands still, so that the result does not expire. */
-async function informedClient(t: TestContext) {
-  t.mock.method(performance, "now", () => 0);
+/** A client that has looked up the topic `jobs`. */
+async function informedClient() {
   const topic = { settings: {}, partitions: [] };
   const endpoint = new Endpoint(ADDRESS, { fetch: () => Promise.resolve(Response.json(topic)) });
   const topics = prioritiesOf(endpoint);
@@ -21,8 +19,8 @@ async function informedClient(t: TestContext) {
 }
 
 for (const method of ["CreateTopic", "DeleteTopic"] as const) {
-  test(`${method} makes the client look up the topic's priorities again`, async (t) => {
-    const { endpoint, isKnown } = await informedClient(t);
+  test(`${method} makes the client look up the topic's priorities again`, async () => {
+    const { endpoint, isKnown } = await informedClient();
     await adminPorts(endpoint).call(method, { name: "jobs" }, undefined);
     assert.equal(isKnown(), false);
   });
@@ -31,22 +29,8 @@ for (const method of ["CreateTopic", "DeleteTopic"] as const) {
 test("a test server's reset clears the priorities, even if another cache has noticed it first", async (t) => {
   const server = { resets: 0 };
   t.after(linkTestServer(server as LinkedServer, [ADDRESS]));
-  const { endpoint, isKnown } = await informedClient(t);
+  const { endpoint, isKnown } = await informedClient();
   endpoint.acknowledged({ topic: "jobs", partition: 0 }, { next: 1, topicEpoch: 0 });
   server.resets += 1;
   assert.deepEqual([endpoint.hasAppendedTo("jobs"), isKnown()], [false, false]);
 });
-
-for (const kind of ["query parameter", "field"]) {
-  test(`an append is repeated without its assumption if a server rejects that ${kind}`, async (t) => {
-    const topics = prioritiesOf((await informedClient(t)).endpoint);
-    const assumptions: unknown[] = [];
-    for (let count = 0; count < 2; count++) {
-      await topics.withPartition({ topic: "jobs" }, { priority: "normal" }, (_, assumption) => {
-        assumptions.push(assumption);
-        if (assumption !== undefined) throw invalid(`unknown ${kind} "assumes_priorities"`);
-      });
-    }
-    assert.deepEqual(assumptions, [false, undefined, undefined]);
-  });
-}

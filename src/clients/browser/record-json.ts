@@ -57,7 +57,7 @@ export function checkedRecordToJson(record: HttpRecordInput): Json {
   };
 }
 
-/** Always encodes the headers as a list, because 0.2.0 servers also accept that form. */
+/** Always encodes the headers as a list, which can hold repeated names and binary values. */
 function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[] {
   const toJson = (key: string, value: Bytes | null): Json => ({
     key,

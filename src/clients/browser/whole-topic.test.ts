@@ -88,7 +88,7 @@ describe("topics in a web page", () => {
     );
   });
 
-  test("a retention of 0 is reported, and unlimited is sent as older servers know it", async (t) => {
+  test("a retention of 0 is reported, and unlimited is sent as a number", async (t) => {
     const warn = t.mock.method(console, "warn", () => undefined);
     const sent = t.mock.fn(fetch);
     const client = connect(server.httpUrl, { fetch: sent });

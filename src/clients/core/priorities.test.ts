@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   Deferred,
@@ -8,14 +7,13 @@ import {
   prioritiesRejection,
   PRIORITY_PARTITIONS,
   ProglogError,
-  unknownPartition,
+  unknownTopic,
 } from "#base";
 import { PriorityTopics } from "./priorities.ts";
 
 /** A client whose lookups of the topic `jobs` end when the test ends them. */
-function clientOf(t: TestContext) {
-  const world = { nowMs: 0, wasReset: false };
-  t.mock.method(performance, "now", () => world.nowMs);
+function clientOf() {
+  const world = { wasReset: false };
   const lookups: Deferred<boolean>[] = [];
   const topics = new PriorityTopics({
     hasPriorities: () => {
@@ -39,59 +37,40 @@ function clientOf(t: TestContext) {
   return { world, topics, lookups, known, respond };
 }
 
-test("a lookup is refreshed after a second, and is not used after ten", async (t) => {
-  const { world, lookups, known, respond } = clientOf(t);
+
+test("a topic is looked up once", async () => {
+  const { lookups, known, respond } = clientOf();
   assert.equal(known(), undefined);
   await respond(true);
-  const knownAt = (nowMs: number) => {
-    world.nowMs = nowMs;
-    return [known(), lookups.length];
-  };
-  assert.deepEqual([999, 1_000, 9_999, 10_000].map(knownAt), [
-    [true, 1],
-    [true, 2],
-    [true, 2],
-    [undefined, 2],
-  ]);
-  await respond(false);
-  assert.equal(known(), false);
+  assert.deepEqual([known(), known(), lookups.length], [true, true, 1]);
 });
 
 for (const event of ["`forget`", "the reset of a test server"]) {
-  test(`${event} drops what is known, and the result of a running lookup`, async (t) => {
-    const { world, topics, lookups, known, respond } = clientOf(t);
+  test(`${event} drops what is known, and the result of a running lookup`, async () => {
+    const { world, topics, lookups, known, respond } = clientOf();
     known();
-    await respond(true);
-    world.nowMs = 1_000;
-    assert.deepEqual([known(), lookups.length], [true, 2]);
+    await respond(false);
+    // A high priority is rejected only after a new lookup.
+    const appended = topics.withAnswer("jobs", { priority: "high" }, () => undefined);
+    assert.deepEqual([known(), lookups.length], [false, 2]);
     if (event === "`forget`") topics.forget("jobs");
     else world.wasReset = true;
     assert.deepEqual([known(), lookups.length], [undefined, 3]);
     await respond(true, 1);
+    await appended;
     assert.deepEqual([known(), lookups.length], [undefined, 3]);
     await respond(false);
     assert.equal(known(), false);
   });
 }
 
-test("a refresh that fails keeps what is known, unless the topic is gone", async (t) => {
-  const { world, known, respond } = clientOf(t);
-  known();
-  await respond(true);
-  world.nowMs = 1_000;
-  known();
-  await respond(new ProglogError("UNAVAILABLE", "no leader"));
-  assert.equal(known(), true);
-  await respond(new ProglogError("UNKNOWN_LOG", "deleted"));
-  assert.equal(known(), undefined);
-});
 
-test("an append that misses its partition looks the topic up again", async (t) => {
-  const { topics, known, respond } = clientOf(t);
+test("an append to a missing topic looks the topic up again", async () => {
+  const { topics, known, respond } = clientOf();
   known();
   await respond(true);
   const partitions: (number | undefined)[] = [];
-  const missing = unknownPartition({ topic: "jobs", partition: 1 }, 1);
+  const missing = unknownTopic("jobs");
   const produced = topics.produce({ topic: "jobs" }, { value: "" }, { priority: "high" }, (to) => {
     partitions.push(to);
     return { produce: () => (to === undefined ? Promise.resolve({}) : Promise.reject(missing)) };
@@ -101,8 +80,8 @@ test("an append that misses its partition looks the topic up again", async (t) =
   assert.deepEqual(partitions, [PRIORITY_PARTITIONS.high]);
 });
 
-test("a wrong assumption is corrected without a lookup, and an append is not repeated forever", async (t) => {
-  const { topics, lookups, known, respond } = clientOf(t);
+test("a wrong assumption is corrected without a lookup, and an append is not repeated forever", async () => {
+  const { topics, lookups, known, respond } = clientOf();
   known();
   await respond(false);
   const attempts: unknown[] = [];
@@ -124,8 +103,7 @@ test("a wrong assumption is corrected without a lookup, and an append is not rep
   assert.equal(lookups.length, 1);
 });
 
-test("the number of known topics is limited", async (t) => {
-  t.mock.method(performance, "now", () => 0);
+test("the number of known topics is limited", async () => {
   const topics = new PriorityTopics({
     hasPriorities: () => Promise.resolve(true),
     takeReset: () => false,

@@ -102,7 +102,10 @@ export class ClusterClient implements AsyncDisposable {
     if (count > 1) throw severalPartitions(log, count, 'add "partition" to the request');
   }
 
-  /** Returns the reader that `proglog backup` uses. It needs the `backup` permission, and closes with this client. */
+  /**
+   * Returns the reader that `proglog backup` uses. It needs the `backup` permission, and closes with this client.
+   * @internal
+   */
   backupReader(): BackupReader {
     return new BackupReader(this.#connection, Math.min(this.#timeoutMs, baseLimits.timerMsMax));
   }

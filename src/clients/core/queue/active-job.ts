@@ -41,11 +41,8 @@ export class HandledJob<Data> implements ActiveJob<Data> {
   }
 
   get progress(): ActiveJob<Data>["progress"] {
-    return (value) => {
-      // Return the worker's own promise, which sends the value at once only if the handler awaits it.
-      const record = this.#record as { progress(value: unknown): unknown };
-      return (record.progress(value) as Promise<void> | undefined) ?? Promise.resolve();
-    };
+    // Return the worker's own promise, which sends the value at once only if the handler awaits it.
+    return (value) => this.#record.progress(value);
   }
 
   get postpone(): ActiveJob<Data>["postpone"] {

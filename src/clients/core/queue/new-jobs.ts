@@ -72,7 +72,7 @@ export function submitJobs(
     return changes.submit(queue, placed, signal);
   };
   if (priority === undefined) return priorities.inOrder(queue.topic, signal, () => submit(false));
-  return priorities.withAnswer(queue.topic, { priority, signal, ignoresAge: true }, submit);
+  return priorities.withAnswer(queue.topic, { priority, signal }, submit);
 }
 
 /** The options for a handler's output. The worker finds the partition for its priority. */

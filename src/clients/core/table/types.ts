@@ -82,7 +82,7 @@ export interface TopicEnds {
   readonly ends: readonly number[];
   /** For each partition, the offset up to which it has been compacted. */
   readonly compactedTo: readonly number[];
-  /** For each partition, a number that changes with each erasure. Always 0 from a 0.3.0 server. */
+  /** For each partition, a number that changes with each erasure. */
   readonly lastErasures: readonly number[];
   /** Changes if the topic is deleted and recreated. */
   readonly topicEpoch: number | undefined;

@@ -208,11 +208,11 @@ class DeliveredRecord implements Delivery {
     return this.headerText(JOB_ID_HEADER);
   }
 
-  progress(value: unknown): unknown {
+  progress(value: unknown): Promise<void> {
     const handling = this.#handling;
     // Unlike the other methods, this one loses nothing if it is late, and throwing in a timer would end the process.
-    if (handling.hasReturned || handling.isDecided) return undefined;
-    return handling.onProgress?.(handling, progressText(value));
+    if (handling.hasReturned || handling.isDecided) return Promise.resolve();
+    return handling.onProgress?.(handling, progressText(value)) ?? Promise.resolve();
   }
 
   postpone(delayMs: number): void {

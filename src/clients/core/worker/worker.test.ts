@@ -301,11 +301,6 @@ test("a permanent error aborts the handlers, and is thrown when they have return
   assert.deepEqual([records[0]?.signal.aborted, script.isRunning], [true, true]);
   ends[0]?.resolve();
   await ended;
-
-  const old = new Script();
-  const loop = assert.rejects(old.consumer[Symbol.asyncIterator]().next(), /upgrade all servers/);
-  await (await old.call()).fail("UNKNOWN_METHOD");
-  await loop;
 });
 
 test("without follow, the consumer ends when the group has no unfinished records", async () => {

@@ -66,9 +66,9 @@ export class Worker {
   readonly ended: Promise<ProglogError | undefined>;
   /**
    * The offset ranges that open transactions were blocking when a worker without `follow` reached the end of the topic
-   * and closed. Undefined if the server did not report them.
+   * and closed.
    */
-  heldBack: readonly HeldRange[] | undefined = [];
+  heldBack: readonly HeldRange[] = [];
   readonly #ports: WorkerPorts;
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
@@ -304,7 +304,7 @@ export class Worker {
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
     if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
     if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) {
-      if (this.#state === "running") this.heldBack = response.heldBack;
+      if (this.#state === "running") this.heldBack = response.heldBack ?? [];
       this.close();
     }
     this.#advance();

@@ -75,7 +75,7 @@ describe("a client with a rack", { concurrency: true }, () => {
   });
 
   for (const [what, rack, prepare] of [
-    ["reports no rack, like an earlier release", undefined, () => undefined],
+    ["reports no rack", undefined, () => undefined],
     ["is a learner", "d", (cluster, server) => void cluster.learners.add(server)],
     ["lags", "d", (_, server) => void (server.health = "NOT_SERVING")],
     ["hangs", "d", (_, server) => void (server.health = undefined)],

@@ -60,7 +60,6 @@ async function failsEverywhere(
   const told = (error: unknown): true => {
     assert.ok(error instanceof ProglogError, String(error));
     assert.equal(error.code, "UNAVAILABLE", error.message);
-    // Released programs know the code UNAVAILABLE, so `retryable` is a separate field.
     assert.deepEqual([error.details["tls"], error.retryable], [tls, tls === undefined]);
     assert.match(error.message, says);
     return true;

@@ -357,7 +357,7 @@ describe("the client in a cluster", () => {
     const [only] = cluster.servers as [FakeLogServer];
     await using client = connect(only.address, { retry: FAST });
     only.onGetServers = () => {
-      throw new ProglogError("UNKNOWN_METHOD", "an older server");
+      throw new ProglogError("UNKNOWN_METHOD", "no such method");
     };
     await client.produce({ value: null });
     // As behind a tunnel: the client cannot reach the address that the cluster lists.

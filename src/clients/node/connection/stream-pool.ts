@@ -138,7 +138,7 @@ export class StreamPool {
     return member;
   }
 
-  /** Ends the surplus streams once a burst is over. Servers up to 0.8.0 count each against their limit on calls. */
+  /** Ends the surplus streams once a burst is over. */
   #trimLater(): void {
     this.#trimming ??= setTimeout(() => {
       this.#trimming = undefined;

@@ -31,16 +31,10 @@ export function topicOffsets(
       withFields(target, { linearizable, timestampMs: undefined, allPartitions: true }),
     );
     const all = await calls.read("GetOffsets", request, decodeOffsetsOfPartitions, options);
-    if (all.length > 0 && options.timestampMs === undefined) return all;
+    if (options.timestampMs === undefined) return all;
 
-    // Fall back to one request per partition. This is needed for a lookup by timestamp, where each partition needs its
-    // own timeout, and for servers up to 0.3.0, which return only one partition per request.
-    const { topicEpoch: epoch } =
-      all[0] ?? (await new PartitionReader(calls, target).storedOffsets(options));
-    // If the topic has just been recreated, this count may belong to the new topic. That is safe, because the requests
-    // below carry the old topic's epoch, and would fail.
-    const length = all.length || (await calls.counts.forRead(log, options));
-    const each = Array.from({ length }, async (_, partition) => {
+    // A lookup by timestamp takes one request per partition, because each needs its own timeout.
+    const each = all.map(async ({ topicEpoch: epoch }, partition) => {
       const reader = new PartitionReader(calls, { log, partition, topicEpoch: epoch });
       return withFields(await reader.storedOffsets(options), { topicEpoch: epoch });
     });

@@ -65,8 +65,8 @@ interface Partition extends PartitionProgress {
 }
 
 /**
- * Reads all partitions of a topic over one `ConsumeTopic` stream. Servers up to 0.3.0 do not support that method, and
- * newer servers can reject it for lack of capacity. The reader then falls back to short per-partition streams, and
+ * Reads all partitions of a topic over one `ConsumeTopic` stream. A proxy may not route that method, and
+ * a server can reject it for lack of capacity. The reader then falls back to short per-partition streams, and
  * implements `follow` by polling for new records.
  */
 export class WholeTopicReader implements ResumableRead<Part[]> {

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { NO_RECORD_MESSAGE } from "#api/codecs";
 import {
   below,
   chance,
@@ -187,12 +186,10 @@ test("the first append to a recreated topic survives a lost request", async (t) 
   assert.equal(log.partition({ topic: "t", partition: 0 })?.highWatermark, 2);
 });
 
-test("calls continue without a stamp at an older server, or if the table is full", async (t) => {
+test("calls continue without a stamp if the table is full", async (t) => {
   const full = limitError("producer_batches", "full", { notAppended: true });
-  for (const error of [rejected(NO_RECORD_MESSAGE), full]) {
-    const { all } = await start(t, [], fails(error));
-    assert.deepEqual(await all("a", "b"), [0, 1]);
-  }
+  const { all } = await start(t, [], fails(full));
+  assert.deepEqual(await all("a", "b"), [0, 1]);
 });
 
 test("a conditional append is not retried after an unknown outcome", async (t) => {

@@ -42,11 +42,10 @@ async function start(
   return { server, client, methods, [Symbol.asyncDispose]: close };
 }
 
-/** Rejects transient producers, like the servers up to 0.5.0. */
-async function olderLog(options?: ServedLogOptions): Promise<ServedLog> {
+/** Has no route for `CreateProducer`, as a proxy may, so appends have no stamp. */
+async function unstampedLog(options?: ServedLogOptions): Promise<ServedLog> {
   const log = await ServedLog.start(options);
-  const create = log.createProducer.bind(log);
-  log.createProducer = (name) => create(name.replace("*", "x"));
+  log.createProducer = () => Promise.reject(new ProglogError("UNKNOWN_METHOD", "no route"));
   return log;
 }
 
@@ -91,8 +90,8 @@ describe("calls of produce that are made together", () => {
     );
   });
 
-  test("with an older server, fail separately, and are retried if nothing was appended", async () => {
-    const log = await olderLog();
+  test("without stamps, fail separately, and are retried if nothing was appended", async () => {
+    const log = await unstampedLog();
     await using started = await start(log);
     const { client } = started;
     let proposed = 0;
@@ -123,8 +122,8 @@ describe("calls of produce that are made together", () => {
     assert.deepEqual([log.highWatermark, proposed], [9, 11]);
   });
 
-  test("with an older server, have an unknown outcome when the connection breaks", async () => {
-    const log = await olderLog({ holdsCommits: true });
+  test("without stamps, have an unknown outcome when the connection breaks", async () => {
+    const log = await unstampedLog({ holdsCommits: true });
     await using started = await start(log);
     let proposed = 0;
     log.onAppend = (count) => void (proposed += count);
@@ -138,9 +137,9 @@ describe("calls of produce that are made together", () => {
     assert.equal(proposed, 5);
   });
 
-  test("end by their own signal and time limit with an older server", async (t) => {
+  test("end by their own signal and time limit without stamps", async (t) => {
     useSteadyTime(t);
-    const log = await olderLog({ holdsCommits: true });
+    const log = await unstampedLog({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 300 });
     const { client } = started;
     const late = several(client, 2);
@@ -164,8 +163,8 @@ describe("calls of produce that are made together", () => {
     }
   });
 
-  test("keep their own deadlines on a shared stream to an older server", async () => {
-    const log = await olderLog({ holdsCommits: true });
+  test("keep their own deadlines on a shared stream without stamps", async () => {
+    const log = await unstampedLog({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 60_000 });
     const { client } = started;
     const first = several(client, 2);

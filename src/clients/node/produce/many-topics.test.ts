@@ -10,7 +10,7 @@ import { Builders } from "./batch-builders.ts";
 import { BatchQueue } from "./batch-queue.ts";
 import { PendingBatch } from "./pending-batch.ts";
 
-test("batches share a message only on a stream whose server has said that it accepts that", async () => {
+test("batches share a message, also when they are sent again on a new stream", async () => {
   await using server = await FakeLogServer.start();
   await using client = connect(server.address, {
     retry: { attemptsMax: 5, delayMsMin: 1, delayMsMax: 10 },
@@ -23,20 +23,15 @@ test("batches share a message only on a stream whose server has said that it acc
     await producer.flush();
     return server.batchMessages.splice(0);
   };
-  server.acceptsSeveral = true;
-  assert.deepEqual(await sendToThree(), [1, 1, 1]);
   assert.deepEqual(await sendToThree(), [3]);
 
-  // The next stream reaches an older server.
   const { onBatch } = server;
-  server.acceptsSeveral = false;
   server.onBatch = (batch) => {
     if (batch.stream > 1) onBatch(batch);
     else batch.fail(new ProglogError("UNAVAILABLE", "the server stops", { notAppended: true }));
   };
-  assert.deepEqual(await sendToThree(), [3, 1, 1, 1]);
-  assert.deepEqual(await sendToThree(), [1, 1, 1]);
-  assert.equal(server.next, 12);
+  assert.deepEqual(await sendToThree(), [3, 3]);
+  assert.equal(server.next, 6);
 });
 
 const BUFFER_BYTES = 100_000;

@@ -46,8 +46,6 @@ export class FakeLogServer implements AsyncDisposable {
   readonly #stamped = new Map<string, api.BatchResponse>();
   #nextSequence = 0;
   readonly #tails = new Set<() => void>();
-  /** Whether responses announce that a message may hold several batches. Servers of 0.2.0 do not. */
-  acceptsSeveral = false;
   /** The number of batches in each message of ProduceBatches. */
   readonly batchMessages: number[] = [];
   readonly batches: Uint8Array[] = [];
@@ -254,8 +252,7 @@ export class FakeLogServer implements AsyncDisposable {
       },
       respond: () => {
         if (appended === undefined) throw new Error("acknowledged before it was appended");
-        const response = api.encodeProduceBatchResponse(appended);
-        call.write(this.acceptsSeveral ? api.acceptingSeveral(response) : response);
+        call.write(api.encodeProduceBatchResponse(appended));
       },
       fail: (error) => call.emit("error", api.toServiceError(error)),
     };

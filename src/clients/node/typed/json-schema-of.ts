@@ -8,8 +8,8 @@ interface ZodPart {
 }
 
 /**
- * Generates two JSON Schemas. `verbatim` is the schema library's own output, which proglog 0.4.0 registered.
- * `corrected` is the one to register now. It omits generated defaults. It also omits regex patterns that have flags,
+ * Generates two JSON Schemas. `verbatim` is the schema library's own output, which a registry may already hold.
+ * `corrected` is the one to register. It omits generated defaults. It also omits regex patterns that have flags,
  * because JSON Schema drops the flags, and the pattern would then reject valid values.
  *
  * Both describe the schema's input type, because records store the input. They use draft 7, which all Confluent clients
