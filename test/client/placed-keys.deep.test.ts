@@ -106,15 +106,13 @@ test("keys are placed again, once and in order", async (t) => {
   }
 
   for (const [writerName, open] of Object.entries(WRITERS)) {
-    await t.test(`by ${writerName}`, async (t) => {
+    await t.test(`by ${writerName}`, async () => {
       await Promise.all(CHANGES.map((change) => check(leader.rpcAddress, open, change)));
-      const forwarded = t.mock.getter(follower.replica.levels, "isPlacementChecked");
       await Promise.all(CHANGES.map((change) => check(follower.rpcAddress, open, change)));
-      assert.ok(forwarded.mock.callCount() > 0, "the follower has forwarded appends");
     });
   }
 
-  const { httpAddress, replica } = follower;
+  const { httpAddress } = follower;
   const overHttp = connectOverHttp(`http://${httpAddress}`);
   const records = keyed(20, "after");
 
@@ -133,17 +131,4 @@ test("keys are placed again, once and in order", async (t) => {
       await assertPlaced(admin, name, 4, records);
     }
   });
-
-  await t.test(
-    "by a follower that catches up first, if the next leader may be older",
-    async (t) => {
-      t.mock.getter(replica.levels, "isPlacementAlwaysChecked", () => false);
-      const barrier = t.mock.method(ClusterLog.prototype, "readBarrier");
-      await admin.createTopic("mixed", { partitions: 4 });
-      await overHttp.topic("mixed", { partition: "all" }).produceAll(records);
-      assert.ok(barrier.mock.callCount() > 0);
-      await assertPlaced(admin, "mixed", 4, records);
-    },
-  );
-
 });

@@ -44,7 +44,7 @@ export interface CodecRules {
    * - A number above 2^53−1 is rejected as soon as it is read.
    * - If the same member of a `oneof` occurs twice, the second value replaces the first instead of being merged.
    *
-   * Released versions apply these rules only to `Work`, `Schedule` and `ConsumeTopic`. The generated decoders always
+   * These rules apply only to `Work`, `Schedule` and `ConsumeTopic`. The generated decoders always
    * apply them, and are therefore used only if this option is set.
    */
   readonly isLenient?: boolean;
