@@ -74,6 +74,29 @@ for (const kind of ["node", "browser"]) {
     assert.deepEqual([await server.records("out"), await server.records("default")], [[], []]);
   });
 
+  test(`${kind}: reads reject a misspelled consistency`, async () => {
+    const { server, client } = await start();
+    await using _ = server;
+    await client.topic("in").produce({ value });
+    const stael = { consistency: "stael" as never };
+    const message = /consistency must be "stale" or "linearizable", not "stael"/;
+    await assertRejected([[() => client.topic("in").read(0, stael), message]]);
+    for (const topic of [
+      client.topic("in"),
+      client.topic("in", { partition: 0 }),
+      client.topic("in", { partition: "all" }),
+    ]) {
+      await assertRejected([
+        [() => topic.offsets(stael), message],
+        [() => topic.records(stael).next(), message],
+        [() => topic.records({ ...stael, follow: true }).next(), message],
+        [() => topic.search({ ...stael, text: value }).next(), message],
+      ]);
+    }
+    const first = client.topic("in").records({ ...stael, from: 0, follow: true });
+    await assertRejected([[() => first.next(), message]]);
+  });
+
   test(`${kind}: a record that was read can be appended, with any timestamp`, async () => {
     const { server, client } = await start();
     await using _ = server;

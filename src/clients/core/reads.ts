@@ -3,7 +3,9 @@ import {
   ALL_PARTITIONS,
   closable,
   type ClosableStream,
+  describeValue,
   type IncompleteOptions,
+  invalid,
   onAbort,
   readError,
   throwToCaller,
@@ -74,7 +76,10 @@ export function isLinearizable({
   consistency,
   follow,
 }: ConsistencyOptions & Pick<StreamOptions, "follow">): boolean {
-  return consistency === undefined ? follow !== true : consistency !== "stale";
+  if (consistency === undefined) return follow !== true;
+  if (consistency === "stale") return false;
+  if ((consistency as unknown) === "linearizable") return true;
+  throw invalid(`consistency must be "stale" or "linearizable", not ${describeValue(consistency)}`);
 }
 
 export interface StreamOptions extends SignalOptions, IncompleteOptions {
