@@ -97,6 +97,20 @@ for (const kind of ["node", "browser"]) {
     await assertRejected([[() => first.next(), message]]);
   });
 
+  test(`${kind}: an offset without a partition is rejected with the client's own syntax`, async () => {
+    const { server, client } = await start();
+    await using _ = server;
+    await client.createTopic("wide", { partitions: 2 });
+    const wide = client.topic("wide");
+    const message = /has 2 partitions.*as in topic\("wide", \{ partition: 0 \}\)$/;
+    await assertRejected([
+      [() => wide.read(0), message],
+      [() => wide.offsets(), message],
+      [() => wide.records({ from: 0 }).next(), message],
+      [() => wide.produce({ value }, { expectedOffset: 0 }), message],
+    ]);
+  });
+
   test(`${kind}: a record that was read can be appended, with any timestamp`, async () => {
     const { server, client } = await start();
     await using _ = server;

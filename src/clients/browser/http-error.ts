@@ -4,7 +4,9 @@ import {
   type ErrorCode,
   type ErrorDetails,
   isError,
+  isSeveralPartitions,
   ProglogError,
+  severalPartitions,
 } from "#base";
 
 /** This header marks an error that occurred before the append was proposed. */
@@ -43,7 +45,13 @@ export function errorOfBody(body: unknown, notAppended = false): ProglogError {
     throw new ProglogError("INTERNAL", "the server's error response is malformed");
   }
   const facts = (details ?? {}) as ErrorDetails;
-  return new ProglogError(code as ErrorCode, String(message), { details: facts, notAppended });
+  const error = new ProglogError(code as ErrorCode, String(message), {
+    details: facts,
+    notAppended,
+  });
+  // The server's message advises a query parameter, which a program cannot pass to this client.
+  const { topic = "", partitions } = facts;
+  return isSeveralPartitions(error) ? severalPartitions(topic, Number(partitions)) : error;
 }
 
 /**
