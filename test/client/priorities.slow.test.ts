@@ -266,3 +266,25 @@ test("later calls do not overtake one whose topic is still being looked up", asy
     );
   }
 });
+
+test("only a high or low output to a topic without priorities fails, and its job stores the reason", async (t) => {
+  const { agent, client } = await start(t);
+  const NORMAL = { priority: "normal" } as const;
+  await client.topic("jobs").produce(JOB, NORMAL);
+  // The first client still assumes that the topic has priorities.
+  await using other = connect(agent.rpcAddress);
+  await other.deleteTopic("jobs");
+  await other.createTopic("jobs");
+  const source = client.topic("source", { create: true });
+  const cases = [NORMAL, { ...NORMAL, jobId: "a" }, HIGH, { ...LOW, jobId: "b" }];
+  for (const _ of cases) await source.produce(JOB);
+  await source
+    .consumer("g", { follow: false, attempts: 1, onError: () => undefined })
+    .run((record) => record.produce("jobs", JOB, cases[record.offset]));
+  assert.deepEqual(await countsIn(client), [2]);
+  for (const offset of [2, 3]) {
+    const { state, error = "" } = await source.jobState("g", { offset });
+    assert.equal(state, "dead");
+    assert.match(error, /the topic "jobs" has no priorities: remove the priority/);
+  }
+});
