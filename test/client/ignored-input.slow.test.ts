@@ -143,6 +143,7 @@ for (const kind of ["node", "browser"]) {
     const lost = /the field to is a Set.*Array\.from/;
     await assertRejected([
       [() => mail.add(data), lost],
+      [() => mail.add({ file: Buffer.from("a") }), /the field file is a Buffer.*base64/],
       [() => mail.addAll([{ data: 1 }, { data }]), lost],
       [() => mail.schedule("daily", data, { cron: "@daily" }), lost],
     ]);

@@ -53,6 +53,13 @@ function lossIn(given: unknown, key: string | number, depth: number): Loss | und
         : undefined;
     }
     value = value.toJSON(String(key));
+    // The JSON form of a `Buffer` is not the application's choice, and is read back as a plain object.
+    if (
+      ArrayBuffer.isView(given) &&
+      (value as { type?: unknown } | null | undefined)?.type === "Buffer"
+    ) {
+      return lossOf("a Buffer", 'convert it with toString("base64")');
+    }
   }
   switch (typeof value) {
     case "object":
