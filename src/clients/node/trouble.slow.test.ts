@@ -237,19 +237,20 @@ describe("many calls that fail together", () => {
     const before = sockets();
     const cluster = await FakeCluster.start(3);
     cluster.elect(undefined);
-    const client = connect(cluster.address, { retry: FAST, timeoutMs: 1_000 });
-    const produced = Array.from({ length: 100 }, () => client.produce({ value: null }));
+    const client = connect(cluster.address, { retry: FAST });
+    const controller = new AbortController();
+    const { signal } = controller;
+    const produced = Array.from({ length: 100 }, () => client.produce({ value: null }, { signal }));
     const following = client.records({ from: 0, follow: true }).next();
-    const outcomes = Promise.allSettled([...produced, following]);
-    await assert.rejects(client.close(), /records may be lost/);
-    for (const outcome of await outcomes) {
-      assert.equal(outcome.status, "rejected");
-      assert.ok(
-        ["CLOSED", "NOT_LEADER", "DEADLINE_EXCEEDED"].includes(
-          (outcome.reason as ProglogError).code,
-        ),
-      );
-    }
+    const codes = [...produced, following].map((call) =>
+      call.catch((error: unknown) => ProglogError.from(error).code),
+    );
+    await client.servers();
+    // `close` waits for the appends, which wait for a leader.
+    const closed = client.close();
+    controller.abort();
+    await closed;
+    assert.deepEqual(await Promise.all(codes), [...produced.map(() => "CANCELLED"), "CLOSED"]);
     await cluster[Symbol.asyncDispose]();
     while (sockets() > before) await new Promise((resolve) => setImmediate(resolve));
   });
