@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { decodeError, encodeError, isError, isShortage, ProglogError } from "./errors.ts";
+import {
+  decodeError,
+  encodeError,
+  isError,
+  isShortage,
+  offsetOutOfRange,
+  ProglogError,
+} from "./errors.ts";
 
 const bytes = (words: string): Uint8Array => new TextEncoder().encode(words);
 
@@ -45,4 +52,10 @@ test("instanceof accepts the errors of another copy of the class, and respects s
       [false, false],
     ],
   );
+});
+
+test("numeric details are also fields, which are undefined if the detail is missing", () => {
+  const sent = offsetOutOfRange(9, { lowestOffset: 0, highWatermark: 5 });
+  const { lowest, next, added } = decodeError(encodeError(sent));
+  assert.deepEqual([lowest, next, added], [0, 5, undefined]);
 });

@@ -151,6 +151,21 @@ export class ProglogError extends Error {
     return ERROR_CODES[this.code].retryable && this.details["retryable"] !== "false";
   }
 
+  /** If `addAll()` has failed: the number of leading jobs that are known to be added, including duplicates. */
+  get added(): number | undefined {
+    return numberOf(this.details["added"]);
+  }
+
+  /** For `OFFSET_OUT_OF_RANGE`: the partition's first offset, if it is known. */
+  get lowest(): number | undefined {
+    return numberOf(this.details["lowest"]);
+  }
+
+  /** For `OFFSET_OUT_OF_RANGE` and `OFFSET_MISMATCH`: the offset after the partition's last record, if it is known. */
+  get next(): number | undefined {
+    return numberOf(this.details["next"]);
+  }
+
   /** Converts any caught value to a `ProglogError`. Unknown errors get the code `INTERNAL`. */
   static from(caught: unknown, code: ErrorCode = "INTERNAL"): ProglogError {
     if (caught instanceof ProglogError) return caught;
@@ -161,6 +176,10 @@ export class ProglogError extends Error {
     }
     return new ProglogError(code, String(caught), { cause: caught });
   }
+}
+
+function numberOf(detail: string | undefined): number | undefined {
+  return detail === undefined ? undefined : Number(detail);
 }
 
 /**

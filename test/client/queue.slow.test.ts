@@ -146,6 +146,7 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
       ] as const) {
         await assert.rejects(queue.addAll([...good, bad]), {
           code: "INVALID_ARGUMENT",
+          added,
           details: { added: String(added) },
           notAppended: false,
         });

@@ -120,7 +120,7 @@ export class Queue<Input = unknown, Output = Input> {
   /**
    * Adds jobs in order, and resolves with one result for each. Each 1,000 jobs or 1 MiB are added atomically.
    *
-   * If the call fails, `Number(error.details.added)` is the number of leading jobs that are known to be added,
+   * If the call fails, `error.added` is the number of leading jobs that are known to be added,
    * including duplicates. After a timeout or a lost connection, the next batch may have been added too.
    *
    * @example
