@@ -12,8 +12,6 @@ export interface Import {
   readonly summary: string;
   /** The declarations that come first. */
   readonly main: readonly string[];
-  /** The import also exports internals, so only `main` and the types that it needs are shown. */
-  readonly exportsInternals?: boolean;
 }
 
 /** A type that several imports use is shown with the first. */
@@ -64,16 +62,14 @@ export const IMPORTS: readonly Import[] = [
     page: "log.md",
     summary: "A durable log without a server. See also [embedding](../../embedding.md).",
     main: ["openLog", "EmbeddedLog", "EmbeddedRecords"],
-    exportsInternals: true,
   },
   {
     name: "proglog/agent",
-    folder: "agent",
+    folder: "clients/embedded-server",
     page: "agent.md",
     summary:
       "A server inside your program. Its `AgentConfig` has the [server settings](../configuration.md), in camel case.",
     main: ["startAgent", "Agent", "loadConfig", "completeConfig", "letHeapGrow"],
-    exportsInternals: true,
   },
   {
     name: "proglog/testing",
@@ -84,17 +80,6 @@ export const IMPORTS: readonly Import[] = [
     main: ["startTestServer", "TestServer"],
   },
 ];
-
-/** Members that expose internals. They are released, so `@internal`, which removes their declarations, does not fit. */
-export const HIDDEN_MEMBERS: Readonly<Record<string, readonly string[]>> = {
-  Agent: ["membership", "commitLog", "replica"],
-  AgentOptions: ["disk", "timing", "gossipProfile", "observer"],
-  ClusterClient: ["backupReader"],
-  EmbeddedLog: ["constructor", "start", "engine"],
-  EmbeddedRecords: ["constructor"],
-  OpenLogOptions: ["disk", "clock", "random", "observer"],
-  Sent: ["constructor"],
-};
 
 /** Types that another page of the manual describes. */
 export const DESCRIBED_ELSEWHERE: Readonly<Record<string, string>> = {
@@ -113,5 +98,4 @@ export const CONVENTIONS = `## Conventions
   \`NOT_LEADER\`, \`DEADLINE_EXCEEDED\`, \`UNAUTHENTICATED\` or \`PERMISSION_DENIED\`.
 - Aborting a \`signal\` fails a client call with \`CANCELLED\`, or with \`DEADLINE_EXCEEDED\` for \`AbortSignal.timeout()\`.
 - In the examples, \`client\` comes from \`connect()\`, \`server\` from \`startTestServer()\`, and \`log\` from \`openLog()\`.
-- Some helper types appear in signatures but are not exported. The storage and recovery internals that \`proglog/log\` and
-  \`proglog/agent\` export are documented only in their type declarations.`;
+- Some helper types appear in signatures but are not exported.`;

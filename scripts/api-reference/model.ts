@@ -15,7 +15,7 @@ import {
 } from "typedoc";
 
 import { root } from "../layout.mjs";
-import { HIDDEN_MEMBERS, IMPORTS } from "./contents.ts";
+import { IMPORTS } from "./contents.ts";
 
 const LINE_DIGITS_MAX = 6;
 
@@ -91,10 +91,9 @@ export function isArgument({ name }: Reflection): boolean {
 }
 
 /** In the order of the source, with inherited members last. */
-export function membersOf({ name, children = [] }: DeclarationReflection): DeclarationReflection[] {
-  const hidden = HIDDEN_MEMBERS[name] ?? [];
+export function membersOf({ children = [] }: DeclarationReflection): DeclarationReflection[] {
   return sortedBy(
-    children.filter((member) => !member.name.startsWith("[") && !hidden.includes(member.name)),
+    children.filter((member) => !member.name.startsWith("[")),
     (member) => `${Number(isInherited(member))} ${originOf(member)}`,
   );
 }

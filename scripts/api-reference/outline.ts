@@ -41,7 +41,7 @@ function select(project: ProjectReflection, entry: Import): Selection {
       assert.fail(`${entry.name} does not export ${name}`),
   );
   const isShown = ({ name }: Reflection): boolean => !Object.hasOwn(DESCRIBED_ELSEWHERE, name);
-  const all = new Set(entry.exportsInternals === true ? main : exported.filter(isShown));
+  const all = new Set(exported.filter(isShown));
   for (const declaration of all) {
     const used = [declaration, ...membersOf(declaration)].flatMap(typesUsedBy);
     for (const type of used.filter(isShown)) all.add(type);
