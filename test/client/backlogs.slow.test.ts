@@ -174,7 +174,6 @@ test("a transaction can end above the limit, and its aborted records do not bloc
   await producer.disconnect();
 });
 
-
 test("the disk warning names the largest hold first, and its advice works without room for progress", async (t) => {
   let freeBytes = 2 ** 40;
   const disk = { ...realDisk, free: () => Promise.resolve(freeBytes) };

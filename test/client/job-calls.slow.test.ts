@@ -262,7 +262,6 @@ for (const kind of ["node", "browser"] as const) {
     assert.equal(await stateOf({ jobId: "a" }), "cancelled");
   });
 
-
   test(`${kind}: lists cover all pages and large records, and their dead jobs can be retried`, async (t) => {
     const { client, jobs, drain, list } = await start(t, kind, {
       settings: { "max.message.bytes": String(8 * MIB) },

@@ -193,7 +193,6 @@ test("every kind of produce() tells a job from its successor in a recreated topi
     const query = `topic=jobs&group=${GROUP}&offset=0&receipt=x`;
     assert.equal((await fetch(`http://${rpcAddress}/v1/jobs/state?${query}`)).status, 400);
   });
-
 });
 
 test("a finished job stays finished after its deletion from a partition with transactions", async (t) => {

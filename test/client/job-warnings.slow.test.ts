@@ -19,7 +19,10 @@ test("settings in create, and cancelJob of a result without a receipt, are rejec
     const jobs = client.topic(name, { create: true });
     await jobs.produce({ value: "job" });
     const delayed = await jobs.produce({ value: "job" }, { delayMs: 3_600_000 });
-    await assert.rejects(jobs.cancelJob("g", { ...delayed, receipt: undefined }), /use cancel\(result\.id\)/);
+    await assert.rejects(
+      jobs.cancelJob("g", { ...delayed, receipt: undefined }),
+      /use cancel\(result\.id\)/,
+    );
     await jobs.cancel(delayed.id);
     assert.equal((await node.delayed(name)).count, 0);
   }

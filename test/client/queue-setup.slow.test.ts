@@ -222,4 +222,3 @@ test("topic-keep-unfinished is copied into new topics, except compacted ones and
   }
   assert.deepEqual(kept, ["delayed", "explicit", "implicit", "initial", "kafka", "kafka-auto"]);
 });
-

@@ -175,4 +175,3 @@ test("its hold survives a snapshot and a restart without a Kafka port, until it 
   await cli("group", "delete", "billing", "--topic", "jobs");
   assert.equal(await retain("jobs"), 2);
 });
-

@@ -37,7 +37,6 @@ function clientOf() {
   return { world, topics, lookups, known, respond };
 }
 
-
 test("a topic is looked up once", async () => {
   const { lookups, known, respond } = clientOf();
   assert.equal(known(), undefined);
@@ -63,7 +62,6 @@ for (const event of ["`forget`", "the reset of a test server"]) {
     assert.equal(known(), false);
   });
 }
-
 
 test("an append to a missing topic looks the topic up again", async () => {
   const { topics, known, respond } = clientOf();

@@ -361,7 +361,7 @@ test("each new progress is sent once and soon, but not after its record has ende
     [1, []],
     [2, ["2"]],
   ] as const) {
-    records[0]?.progress(value);
+    void records[0]?.progress(value);
     assert.deepEqual(await sent(), expected);
   }
   ends[0]?.resolve();
@@ -377,7 +377,7 @@ test("an awaited progress is sent now, even behind an earlier one, and waits for
   await (await script.call()).answer([lease("a", 0)]);
   const sent: number[] = [];
   const report = (value: number): void =>
-    void Promise.resolve<unknown>(records[0]?.progress(value)).then(() => sent.push(value));
+    void records[0]?.progress(value).then(() => sent.push(value));
   report(1);
   const first = await script.call();
   report(2);

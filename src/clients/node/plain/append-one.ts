@@ -89,7 +89,7 @@ export function appendOne(
     const { partition } = target;
     const sent = send(target, request);
     return count > 1 || named.isWholeTopic === true
-      ? sent.then((answer) => ({ partition, ...answer }))
+      ? sent.then((answer): ProduceAnswer => ({ partition, ...answer }))
       : sent;
   });
   return appended.catch(throwToCaller);

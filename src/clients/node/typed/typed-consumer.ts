@@ -126,8 +126,7 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     return this.#record.jobId;
   }
 
-  progress(value: unknown): void {
-    // oxlint-disable-next-line typescript/no-confusing-void-expression -- it returns a promise, despite its declared type
+  progress(value: unknown): Promise<void> {
     return this.#record.progress(value);
   }
 
