@@ -354,10 +354,9 @@ test("a last line that denies everything takes no topic away", async (t) => {
   assert.equal(await statusOf(ops, "AbortTransaction", { transactionalId }), 0);
 });
 
-test("beside a server that forwards or executes commands as 0.8.0 does", async (t) => {
+test("a command that is forwarded without its client is subject to every client's deny lines", async (t) => {
   const { as, create } = await start(t, 2);
   const platform = await as("platform");
-  const ops = await as("ops");
   const wages = await create("wages");
   const orders = await create("orders");
   /** The statuses of commands for a whole group, for one topic and for a transaction. */
@@ -370,51 +369,18 @@ test("beside a server that forwards or executes commands as 0.8.0 does", async (
     ];
   };
 
-  await t.test(
-    "a command without its client is subject to every client's deny lines",
-    async (sub) => {
-      // oxlint-disable-next-line typescript/unbound-method -- the mock passes `this`
-      const { ask } = LeaderMethods.prototype;
-      sub.mock.method(
-        LeaderMethods.prototype,
-        "ask",
-        function (this: LeaderMethods, name: never, request: never) {
-          return ask.call(this, name, request);
-        },
-      );
-      assert.deepEqual(await statusesOf(platform, wages), [DENIED, DENIED, DENIED]);
-      assert.deepEqual(await statusesOf(platform, orders), [0, 0, 0]);
-      const resetOf = ({ workers: group, topic }: Target): Promise<number> =>
-        statusOf(platform, "ResetGroup", { group, topic, to: "start" });
-      assert.deepEqual([await resetOf(wages), await resetOf(orders)], [DENIED, 0]);
+  // oxlint-disable-next-line typescript/unbound-method -- the mock passes `this`
+  const { ask } = LeaderMethods.prototype;
+  t.mock.method(
+    LeaderMethods.prototype,
+    "ask",
+    function (this: LeaderMethods, name: never, request: never) {
+      return ask.call(this, name, request);
     },
   );
-
-  await t.test("the leader gets no command that a deny line may forbid", async (sub) => {
-    // oxlint-disable-next-line typescript/unbound-method -- the mock passes `this`
-    const { call } = PeerCalls.prototype;
-    sub.mock.method(
-      PeerCalls.prototype,
-      "call",
-      function (this: PeerCalls, ...args: Parameters<typeof call>) {
-        if (!Buffer.from(args[2]).includes("Restricted")) return call.apply(this, args);
-        return Promise.reject(new ProglogError("UNKNOWN_METHOD", "unknown"));
-      },
-    );
-    const job = { log: "wages", group: wages.workers, offset: 0 };
-    assert.equal(await statusOf(platform, "CancelJob", job), UNIMPLEMENTED);
-    assert.equal(await statusOf(platform, "RetryJob", job), DENIED);
-    const { text } = await platform.control("DeleteTopic", { name: SCHEMAS_TOPIC });
-    assert.match(text, /deny lines: upgrade the leader/);
-    assert.deepEqual(await statusesOf(platform, wages), [
-      UNIMPLEMENTED,
-      UNIMPLEMENTED,
-      UNIMPLEMENTED,
-    ]);
-    assert.deepEqual(await statusesOf(platform, orders), [UNIMPLEMENTED, 0, UNIMPLEMENTED]);
-    assert.deepEqual(await statusesOf(ops, wages), [0, 0, 0]);
-    const reset = { group: wages.kafkaGroup, topic: "orders", to: "start" };
-    assert.equal(await statusOf(platform, "ResetGroup", reset), UNIMPLEMENTED);
-    assert.equal(await statusOf(ops, "ResetGroup", reset), 0);
-  });
+  assert.deepEqual(await statusesOf(platform, wages), [DENIED, DENIED, DENIED]);
+  assert.deepEqual(await statusesOf(platform, orders), [0, 0, 0]);
+  const resetOf = ({ workers: group, topic }: Target): Promise<number> =>
+    statusOf(platform, "ResetGroup", { group, topic, to: "start" });
+  assert.deepEqual([await resetOf(wages), await resetOf(orders)], [DENIED, 0]);
 });

@@ -79,9 +79,6 @@ test("cancelling, retrying and listing jobs", async (t) => {
     await allowed(CANCEL, CHANGED, (at) => ({ group, offset: 6 + at })),
     "reader,limited,ops",
   );
-  assert.ok(
-    events.some((each) => each.event === "log.level-raised" && each["feature_level"] === 8),
-  );
   assert.equal(
     await allowed("POST /v1/jobs/retry?topic=mail", CHANGED, (offset) => ({ group, offset })),
     "reader,ops",
@@ -99,7 +96,7 @@ test("cancelling, retrying and listing jobs", async (t) => {
   assert.equal(await allowed(CANCEL, CHANGED, (at) => ({ group, job_id: names[at] })), "writer");
   assert.match(await ok(`${STATE}&job_id=writer`), /"cancelled".*"no_position":true/);
   assert.match(await ok(`${LIST}waiting&search=WATCH`), /"next_attempt_at_ms".*"job_id":"watcher"/);
-  assert.match(await ok(`${STATE}&offset=7`), /"state":"unknown".*"cancelled":true/);
+  assert.match(await ok(`${STATE}&offset=7`), /"state":"cancelled"/);
   assert.match(await ok(`${STATE}&job_id=other`), /"unknown"/);
 
   const COUNTS = "GET /v1/jobs/counts?topic=mail&group=mailer";

@@ -318,7 +318,7 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
   schemas: {
     needsAuthentication: PERMANENT,
     run: async ({ rig: { topics }, filler, bystander }) => {
-      const deps = { topics, observer: silentObserver, levelRejection: () => undefined };
+      const deps = { topics, observer: silentObserver };
       const store = new RegistryStore({ ...deps, clusterId: () => "cluster" });
       const schema = { kind: "schema", type: "JSON", guid: "", references: [] } as const;
       const register = (id: number, client: string) =>

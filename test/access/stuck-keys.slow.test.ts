@@ -50,7 +50,7 @@ for (const [through, servers] of [
     assert.deepEqual(await Promise.all(clients.map(seesKey)), [true, false, false, false]);
     if (servers === 1) return;
 
-    // The follower now forwards the command without its caller, as those up to 0.5.0 always do for operators.
+    // The follower now forwards the command without its caller, because the leader's ACL differs.
     const file = policyFiles[cluster.agents.indexOf(await cluster.untilLed())] ?? "";
     writeFileSync(file, POLICY.replaceAll("root", "other"));
     await until(async () => !(await seesKey(root)), "an unchecked caller gets the key");

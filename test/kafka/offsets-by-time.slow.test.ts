@@ -13,7 +13,6 @@ import {
   readBatchHeader,
   seededRandom,
 } from "../../src/base/index.ts";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import type { Isolation, Random, RecordInput } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { openBatch } from "../../src/storage/compression/index.ts";
@@ -68,7 +67,7 @@ class Subject implements AsyncDisposable {
   /** Another reader each time, for which no search has an index. */
   reader(): PartitionReader {
     const gate = { enter: () => undefined, leave: () => undefined };
-    const topics = new ClusterLog(replicaBehind(this.server.agent.replica), {
+    const topics = new ClusterLog(this.server.agent.replica, {
       ask: () => assert.fail(),
       gate,
     });

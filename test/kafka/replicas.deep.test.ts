@@ -130,7 +130,7 @@ test("a factor reads back after changes of the topic, the leader and the servers
 test("a reassignment changes the factor of its partitions, and ends at once", async (t) => {
   const servers = await startCluster(t, 3, OPTIONS);
   const [a, b] = servers.agents as [Agent, Agent];
-  await a.replica.changeTopic({ kind: "create", name: "orders", partitions: 4 });
+  await a.replica.appends.changeTopic({ kind: "create", name: "orders", partitions: 4 });
   assert.deepEqual(await reassign(b, "orders", { 1: [C] }), [0]);
   assert.deepEqual(await factorsAt(b, "orders"), [3, 1, 3, 3]);
 

@@ -19,6 +19,7 @@ import { TopicIds } from "../../src/server/service/index.ts";
 import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";
+import { recordsAt } from "../../src/cluster/replica/records-at.ts";
 import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
@@ -143,7 +144,7 @@ test("a fetch that waits across a switch has no record twice", async (t) => {
   await append(server, 0, 6);
   // The fetch is not told of commits, so that it reads next when the copy has both batches.
   const { replica } = server.agent;
-  const records = replica.recordsAt(TO) ?? assert.fail();
+  const records = recordsAt(replica, TO) ?? assert.fail();
   const waits = new Promise<() => void>((resolve) => {
     t.mock.method(
       Object.getPrototypeOf(records) as typeof records,

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { searchReadBytes } from "../../src/agent/erasure/limits.ts";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { BATCH_CODEC, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import type { RecordInput, TopicSettings } from "../../src/base/index.ts";
 import { connect as connectBrowser } from "../../src/clients/browser/index.ts";
@@ -39,7 +38,7 @@ async function sceneOf(t: TestContext, settings: TopicSettings = {}) {
   });
   await client.createTopic(TOPIC, { partitions: 2, settings });
   const append = (partition: number, batch: Uint8Array, topic = TOPIC) =>
-    agent.replica.appendBatch(batch, { to: { topic, partition } });
+    agent.replica.appends.appendBatch(batch, { to: { topic, partition } });
   /** As `recordOf` takes them; an erased record is "-". */
   const read = async (partition: number, topic = TOPIC): Promise<string[]> => {
     const texts: string[] = [];
@@ -84,7 +83,7 @@ test("binary and empty keys are erased over HTTP, also in default and among dele
   const { agent, client } = await sceneOf(t);
   const binary = Uint8Array.of(0xff, 0);
   for (const key of [binary, "", null, binary]) await client.produce({ key, value: "v" });
-  await agent.replica.deleteBefore(1);
+  await agent.replica.retention.removeBefore({ topic: "default", partition: 0 }, 1);
   const page = connectBrowser(`http://${agent.rpcAddress}`);
   assert.deepEqual(await page.eraseKey("default", binary), {
     ...NONE,
@@ -275,11 +274,11 @@ test("an erasure leaves the letters and errors of other topics alone, and names 
       .run(() => assert.fail());
   }
   await client.deleteTopic("people.b.dead");
-  await replica.eraseRecords({ topic: TOPIC, partition: 0 }, { from: 0, to: 1 });
+  await replica.eraser.eraseRecords({ topic: TOPIC, partition: 0 }, { from: 0, to: 1 });
   const erased = await operator.ask("EraseKey", { log: "people.a.dead", key: "ann" });
   assert.deepEqual([erased, replica.topicTable.erasures.count], [{ ...NONE, records: 1 }, 2]);
 
-  t.mock.method(replicaBehind(replica).eraser, "eraseAll", () =>
+  t.mock.method(replica.eraser, "eraseAll", () =>
     Promise.reject(new ProglogError("UNAVAILABLE", "no")),
   );
   const { incomplete } = await operator.ask("EraseRecords", { partition: 0, from: 0 });

@@ -1,17 +1,11 @@
-/** Records above the default limits pass every port and every feature of a cluster. The proof `large-upgrade` has the largest ones. */
+/** Records above the default limits pass every port and every feature of a cluster. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
-import {
-  decodeBatch,
-  encodeBatch,
-  isCompressed,
-  LARGE_RECORDS_LEVEL,
-  limits,
-} from "../../src/base/index.ts";
+import { decodeBatch, encodeBatch, isCompressed, limits } from "../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
@@ -144,7 +138,7 @@ test("large records", async (t) => {
       client.topic("jobs").consumer("work", { follow: false, onError: () => undefined });
     await consumer().run((record) => record.reject("not yet"));
     await assertHas(client, "jobs.work.dead", [LARGE]);
-    await leader.replica.removeBefore({ topic: "jobs", partition: 0 }, 1);
+    await leader.replica.retention.removeBefore({ topic: "jobs", partition: 0 }, 1);
     await succeeds(["group", "redrive", "work", "--topic", "jobs", ...address]);
     await consumer().run((record) => record.produce("results", { value: record.value }));
     await page
@@ -170,7 +164,7 @@ test("large records", async (t) => {
       ),
       "lz4",
     );
-    await leader.replica.appendBatch(batch, { to: { topic: "keys", partition: 0 } });
+    await leader.replica.appends.appendBatch(batch, { to: { topic: "keys", partition: 0 } });
     await using operator = new ClusterClient(leader.rpcAddress);
     await operator.ask("EraseRecords", { log: "keys", from: 1, to: 2 });
     await operator.ask("EraseRecords", { log: "ports", from: 1, to: 2 });
@@ -242,14 +236,12 @@ test("large records", async (t) => {
     await assertHas(reader, "ports", [LARGE, null, TEXT]);
   });
 
-  await t.test("raise the level of an embedded log", async (t) => {
+  await t.test("are stored by an embedded log", async () => {
     const dataDir = join(cluster.folder, "embedded");
     await using log = await openLog(dataDir);
     await log.createTopic("documents", { settings });
     await log.topic("documents").append([{ value: LARGE }]);
     assert.deepEqual(await printsIn(log.topic("documents").records()), [printOf(LARGE)]);
-    await log.close();
-    assert.equal((await startServer(t, { dataDir })).replica.featureLevel, LARGE_RECORDS_LEVEL);
   });
 
   await t.test("reach a new server, and are repaired there", async () => {

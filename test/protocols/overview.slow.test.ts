@@ -242,10 +242,3 @@ test("topics and groups are found by any part of the name, and sorted across pag
     assert.equal(await groups({ sort: "lag", descending: true }), "b-us c-eu eu.e a-EU 4");
   }
 });
-
-test("a search that an earlier release has ignored is an error", async () => {
-  const fetch = () => Promise.resolve(Response.json({ groups: [], more: false }));
-  const log = connect("http://127.0.0.1", { fetch });
-  await log.groupPage({ contains: "", sort: "name" });
-  await assert.rejects(log.groupPage({ sort: "lag" }), /upgrade all servers first/);
-});

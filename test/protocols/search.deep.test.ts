@@ -104,12 +104,3 @@ test("large batches are searched, and an unreadable one is an error", async (t) 
   assert.match(stderr, /offsets 3 to 4 cannot be read/);
   assert.ok(stdout === `a needle\n${value.toString()}\n`, "the command prints the whole record");
 });
-
-test("a server that cannot search makes the search fail", async () => {
-  const expected = { code: "UNKNOWN_METHOD", message: /does not support search/ };
-  await using old = await FakeLogServer.start();
-  await using client = connect(old.address);
-  await assert.rejects(client.search({ text: "a" }).next(), expected);
-  const fetch = (): Promise<Response> => Promise.resolve(new Response("", { status: 404 }));
-  await assert.rejects(connectBrowser({ fetch }).search({ text: "a" }).next(), expected);
-});

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import type { TopicSettings } from "../../src/base/index.ts";
 import { ProglogError } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
@@ -123,7 +122,7 @@ test("an open transaction loses its earlier records, and commits the later ones"
 test("a leader that cannot confirm its leadership reports no success", async (t) => {
   const { agent, operator } = await sceneOf(t);
   const unconfirmed = new ProglogError("UNAVAILABLE", "no majority answers");
-  t.mock.method(replicaBehind(agent.replica), "readBarrier", () => Promise.reject(unconfirmed));
+  t.mock.method(agent.replica, "readBarrier", () => Promise.reject(unconfirmed));
   await assert.rejects(operator.ask("TruncateTopic", { name: TOPIC }), /no majority answers/);
 });
 

@@ -31,13 +31,13 @@ test("a restore to an earlier entry continues above all ids of the archive", asy
   const first = await servers.start("first", { segmentBytes: 16_384 });
   const mark = async (): Promise<number> => {
     await append(first, ".".repeat(10_000), ".".repeat(10_000));
-    return first.replica.committedIndex;
+    return first.replica.consensus.commitIndex;
   };
   const beforeAll = await mark();
   await register(first, "Order");
   const beforeImport = await mark();
   await register(first, "Imported", IMPORTED_ID);
-  await first.replica.changeTopic({ kind: "delete", name: SCHEMAS_TOPIC });
+  await first.replica.appends.changeTopic({ kind: "delete", name: SCHEMAS_TOPIC });
   await register(first, "Payment", 1_000_000);
   const afterAll = await mark();
   await mark();

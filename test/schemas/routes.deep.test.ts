@@ -190,7 +190,7 @@ test("the registry is the same after a round of compaction and a restore", async
     });
     for (const query of ["", "?permanent=true"]) await api.ask(`DELETE /subjects/gone${query}`);
   }
-  await first.replica.changeTopic({
+  await first.replica.appends.changeTopic({
     kind: "set",
     name: SCHEMAS_TOPIC,
     settings: { "segment.ms": "1" },

@@ -8,7 +8,6 @@ import {
   BATCH_OVERHEAD_BYTES,
   encodeBatch,
   ProglogError,
-  SCHEMAS_LEVEL,
 } from "../../src/base/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
@@ -43,9 +42,6 @@ test("schemas in a cluster", async (t) => {
   await using client = connect(`ipv4:${leader.rpcAddress}`);
   await using distant = connect(`ipv4:${follower.rpcAddress}`);
   const api = new RegistryApi(follower.rpcAddress);
-  await until(() =>
-    cluster.agents.every(({ replica }) => replica.levelRefusal(SCHEMAS_LEVEL) === undefined),
-  );
   const create = async (name: string, schema: object = ORDER) => {
     await client.createTopic(name, { settings: VALIDATES });
     return api.register(`${name}-value`, schema);
@@ -95,7 +91,7 @@ test("schemas in a cluster", async (t) => {
         to: { topic, partition: 0 },
         batch: batchOf(BAD),
       }));
-      await assert.rejects(leader.replica.appendAll(batches), REFUSED);
+      await assert.rejects(leader.replica.appends.appendAll(batches), REFUSED);
       for (const name of ["free", "web"]) assert.deepEqual(await valuesIn(client, name), []);
     },
   );
@@ -235,12 +231,12 @@ test("schemas in a cluster", async (t) => {
   await t.test(
     "an append that waits behind the creation of its topic is not taken unchecked",
     async () => {
-      const created = leader.replica.changeTopic({
+      const created = leader.replica.appends.changeTopic({
         kind: "create",
         name: "new",
         settings: VALIDATES,
       });
-      const appended = leader.replica.appendBatch(batchOf(BAD), {
+      const appended = leader.replica.appends.appendBatch(batchOf(BAD), {
         to: { topic: "new", partition: 0 },
       });
       await Promise.all([created, assert.rejects(appended, ProglogError)]);

@@ -22,12 +22,11 @@ function throughputOf(
       idleText: hasCommits ? MEASURING : "No committed offsets yet",
     };
   }
-  const lacksCounters = group?.topics.some(({ counters }) => counters === undefined);
   return {
     lines: ["completed/s", "failed/s"],
     note: "including retries",
     showsFailures: true,
-    idleText: lacksCounters ? "Upgrade the leader to see rates" : MEASURING,
+    idleText: MEASURING,
   };
 }
 

@@ -24,7 +24,6 @@ interface JobRowsProps {
   readonly jobs: readonly Job[];
   /** Whether the first job has the id that was searched for. Its state is then shown, as it may not be the tab's. */
   readonly startsWithMatch: boolean;
-  readonly leaderCancels: boolean;
   readonly onAction: (action: JobAction, job: Job) => void;
 }
 
@@ -55,7 +54,7 @@ function timingOf(job: Job, lane: GroupLane | undefined, failedAtMs: number | un
 }
 
 export function JobRows(props: JobRowsProps): VNode {
-  const { queue, jobs, startsWithMatch, leaderCancels, onAction } = props;
+  const { queue, jobs, startsWithMatch, onAction } = props;
   const { topic, deadTopic } = queue.topic;
   const showsPriority = usePoll(
     topic,
@@ -120,7 +119,7 @@ export function JobRows(props: JobRowsProps): VNode {
           )}
         </div>
         <div class="actions">
-          {actionsOf(queue, job, leaderCancels).map((action) => (
+          {actionsOf(queue, job).map((action) => (
             <Button
               key={action.button}
               small

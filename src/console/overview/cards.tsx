@@ -70,14 +70,13 @@ function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
   return <span class="row with-dot good">In sync</span>;
 }
 
-/** Releases up to 0.4.0 report only their supported feature level, not their version. */
 function versionOf({ release }: MemberStatus): VNode {
   if (release === undefined) return <None />;
   const { version, supportedLevel, heldLevel } = release;
   const held = heldLevel === undefined ? "" : `, holds level ${heldLevel}`;
   return (
     <span class="muted" title={`Supports feature level ${supportedLevel}${held}`}>
-      {printable(version) || `level ${supportedLevel}`}
+      {printable(version)}
       {held && " (held)"}
     </span>
   );

@@ -188,13 +188,4 @@ describe("the Backup call", () => {
       message: /did not respond within/,
     });
   });
-
-  test("a server without the method is named as too old", async () => {
-    await using server = await start({});
-    await using client = clientOf(server);
-    await assert.rejects(client.backupReader().barrier(), {
-      code: "UNKNOWN_METHOD",
-      message: /0\.2\.0 or earlier\. Upgrade/,
-    });
-  });
 });

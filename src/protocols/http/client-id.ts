@@ -1,10 +1,7 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { CLIENT_ID_HEADER, decodeClientId } from "#base";
 
-/**
- * A web page sends its client id as a parameter in `Accept`. A header of its own would need a CORS preflight, which
- * servers up to 0.7.0 fail.
- */
+/** A web page sends its client id as a parameter in `Accept`, because a header of its own would need a CORS preflight. */
 const ID_IN_ACCEPT = new RegExp(`;\\s*${CLIENT_ID_HEADER}=([^\\s,;]*)`);
 
 /** The client id of a request; empty if it has none. */

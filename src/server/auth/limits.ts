@@ -63,10 +63,7 @@ export const cachedTokensMax = 2_048;
 export const tokenRejectionsLoggedMax = 10;
 export const tokenRejectionsIntervalMs = 10_000;
 
-/**
- * How many keys of a set are tried for one token, if the token or the keys have no key id. A lower limit would reject
- * tokens that release 0.8.0 accepts.
- */
+/** How many keys of a set are tried for one token, if the token or the keys have no key id. */
 export const tokenKeysTriedMax = 100;
 /** The interval at which keys are fetched from the provider. A withdrawn key keeps working for up to this long. */
 export const keysRefreshMs = 60_000;

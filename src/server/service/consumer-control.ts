@@ -142,10 +142,7 @@ export interface ConsumerTable {
   redrive(key: ConsumerKey): Promise<number>;
   /** Dead-letters the first record of a lane immediately. */
   skip(key: ConsumerKey, lane: LanePosition): Promise<void>;
-  /**
-   * Changes a group, for example by pausing it. First raises the log's feature level to `CONTROLS_LEVEL`, and rejects
-   * if any server does not support that level.
-   */
+  /** Changes a group, for example by pausing it. */
   change(request: ConsumerChange): Promise<ChangeGroupResponse>;
 }
 

@@ -69,7 +69,6 @@ export const APPENDS: Readonly<Record<string, Resource>> = {
           decides: false,
           leader: LEADER,
           consensus: { term: 1 },
-          levels: {},
         } as LocalReplica,
         ask: (_leader, payload, { onWritten }) => {
           onWritten?.();

@@ -77,7 +77,7 @@ test(
       serverTlsCaFile: join(dir, "ca.pem"),
       aclPolicyFile: join(dir, "policy.csv"),
     });
-    await agent.replica.changeTopic({ kind: "create", name: "salaries", settings: {} });
+    await agent.replica.appends.changeTopic({ kind: "create", name: "salaries", settings: {} });
     const { origin } = new URL(agent.consoleUrl ?? "");
     const other = createServer((_, response) =>
       response.setHeader("content-type", "text/html").end(),

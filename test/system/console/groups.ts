@@ -108,21 +108,6 @@ export function groupTests(): void {
     await member.disconnect();
   });
 
-  test("a dialog warns of a downgrade only while one is possible", async () => {
-    await using server = await startTestServer({ topics: ["jobs"] });
-    const jobs = server.client().topic("jobs");
-    await jobs.produce({ value: "bad" });
-    await jobs.consumer("work", { follow: false }).run((record) => record.reject("no"));
-    await using visitor = await visit(`${server.httpUrl}/console/group?group=work&state=dead`);
-    const { page } = visitor;
-    await page.getByRole("button", { name: /^Redrive (?!all)/ }).click();
-    const hint = page.getByRole("dialog").getByText(/downgrade/);
-    await hint.getByText("you cannot downgrade the servers to release 0.3.0.").waitFor();
-    await server.client().changeGroup("work", { paused: true });
-    await hint.waitFor({ state: "detached" });
-    await page.getByRole("heading", { name: "Redrive this job?" }).waitFor();
-  });
-
   test("a dead letter shows when it failed, not the timestamp of its record", async () => {
     await using server = await startTestServer({ topics: ["jobs"] });
     const jobs = server.client().topic("jobs");
@@ -166,13 +151,6 @@ export function groupTests(): void {
     assert.match(await (await nextPoll()).text(), /"completed_records":0/);
     await jobs.produce({ value: "bad" });
     await chart.getByText(/^0 completed\/s0\.\d+ failed/).waitFor();
-
-    const ofOlderLeader = (await (await nextPoll()).text()).replace(/,"counters":\{.*?\}/, "");
-    await page.route("**/v1/groups/describe?*", (route) =>
-      route.fulfill({ contentType: "application/json", body: ofOlderLeader }),
-    );
-    await page.reload();
-    await chart.getByText("Upgrade the leader to see rates").waitFor();
   });
 
   test("a person skips the record of a hung handler, chooses dead letters, pauses and resumes", async () => {

@@ -286,36 +286,6 @@ export function jobTests(): void {
     await page.getByText("No waiting jobs contain “needle”.").waitFor();
   });
 
-  test("with a leader that cannot list jobs, stuck keys and dead letters keep their actions", async () => {
-    await using server = await startTestServer({ topics: ["jobs"] });
-    await fail(server.client(), "jobs");
-    await using visitor = await visit(`${server.httpUrl}${GROUP_PAGE}&state=dead`);
-    const { page } = visitor;
-    const invalid = { code: "INVALID_ARGUMENT", message: '"state" must be one of waiting, active' };
-    await page.route(/\/v1\/jobs\?.*state=finished/, (route) =>
-      route.fulfill({ status: 400, json: { error: invalid } }),
-    );
-    await showJobs(page, "Finished");
-    await page.getByText("Upgrade the leader and reload").waitFor();
-    const error = { code: "UNKNOWN_METHOD", message: "the leader does not support ListJobs" };
-    await page.route(LIST, (route) => route.fulfill({ status: 404, json: { error } }));
-    await page.reload();
-    await showJobs(page, "Retrying");
-    await page.getByText("Upgrade the leader and reload").waitFor();
-    await rowsOf(page, "stuck").getByText("timed out").waitFor();
-    assert.deepEqual(await rowsOf(page).getByRole("button").allInnerTexts(), ["Retry", "Skip"]);
-    assert.equal(await page.getByRole("button", { name: "Cancel all" }).count(), 0);
-    await confirmAction(page, "Skip stuck");
-    await showJobs(page, "Dead");
-    await confirmAction(page, "Redrive stuck");
-    await search(page, "later");
-    await rowsOf(page, "later").getByText("Delayed", { exact: true }).waitFor();
-    await search(page, "lost");
-    await rowsOf(page).waitFor({ state: "detached" });
-    await page.getByRole("link", { name: "Search the topic instead" }).click();
-    await page.getByText("second").waitFor();
-  });
-
   test("the job list offers only what the ACL allows in each topic", async (t) => {
     const all = await credentials();
     const policy = [

@@ -16,7 +16,7 @@ export function signInTests(): void {
     writeFileSync(kafkaUsersFile, await userLine("root", "sécret"));
     const files = { ...writeServerFiles(folder, await credentials()), kafkaUsersFile };
     const agent = await startServer(t, { ...files, console: true, httpPort: 0 });
-    await agent.replica.changeTopic({ kind: "create", name: "news", settings: {} });
+    await agent.replica.appends.changeTopic({ kind: "create", name: "news", settings: {} });
     await using visitor = await visit(`${agent.consoleUrl}topics`, {
       ...CLIPBOARD,
       ignoreHTTPSErrors: true,
@@ -50,7 +50,7 @@ export function signInTests(): void {
       console: true,
       httpPort: 0,
     });
-    await agent.replica.changeTopic({ kind: "create", name: "news", settings: {} });
+    await agent.replica.appends.changeTopic({ kind: "create", name: "news", settings: {} });
     await using visitor = await visit(`${agent.consoleUrl}topics`, { ignoreHTTPSErrors: true });
     const { page } = visitor;
     const urls: string[] = [];

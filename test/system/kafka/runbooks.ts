@@ -123,7 +123,7 @@ async function untilReadiness(cluster: ClusterProcesses, at: number, is: boolean
 }
 
 const STEPS = {
-  /** The cluster begins with release 0.5.0, so this comes first. */
+  /** The cluster begins with release 0.9.0, so this comes first. */
   upgrade: ({ cluster, progress }: Scene) => replaceAll(cluster, PRESENT, progress),
   "replace a follower": async (scene: Scene) => replace(scene, await followerOf(scene.cluster)),
   "replace the leader": async (scene: Scene) => replace(scene, await scene.cluster.leader()),
@@ -183,7 +183,7 @@ export async function followRunbooks(
   using network = new Network(4);
   const released = join(folder, "release");
   mkdirSync(released);
-  const { main } = steps.includes("upgrade") ? installRelease(released, "0.5.0") : PRESENT;
+  const { main } = steps.includes("upgrade") ? installRelease(released) : PRESENT;
   const options = { folder, network, main, hasKafka: true, flags: BALLAST.flags };
   await using cluster = await ClusterProcesses.start(options);
   await using client = connect(cluster.addresses.join());

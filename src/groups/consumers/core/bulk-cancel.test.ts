@@ -224,20 +224,13 @@ test("a lane closes although some of its records were erased, and deleted ones h
   assert.deepEqual([lowestOf(queue.source), queue.source.skipped], [7, 3]);
 });
 
-test("beyond the limit on ranges, jobs behind retrying ones need the level, and never run", () => {
+test("beyond the limit on ranges, jobs behind retrying ones never run", () => {
   const queue = new Queue("key");
   const keys = 12_000;
   queue.records.rangeRecords = 1_000;
   queue.records.keys = offsetsTo(2 * keys).map((offset) => offset >> 1);
   for (const lease of queue.takeAll()) queue.end(lease, lease.from, "fail");
-  queue.featureLevel = 8;
-  queue.commit();
   const task = new BulkCancel(queue.source, "waiting", 2 * keys);
-  let stop: CancelStop;
-  do stop = queue.step(task);
-  while (stop === "paused");
-  assert.deepEqual([stop, task.count, queue.source.outcomes.unknownBelow], ["level", 9_900, 0]);
-  queue.featureLevel = 9;
   queue.hasNoRanges = true;
   queue.commit();
   while (queue.step(task) !== "done");

@@ -12,7 +12,6 @@ import { Dispatcher } from "./dispatcher.ts";
 import {
   cancelledRangesBytesMax,
   groupCancelledRangesMax,
-  legacyCancelledRangesMax,
   stateBytesMax,
   stateEntryBytes,
 } from "./limits.ts";
@@ -46,7 +45,7 @@ test("at the limit, only passed ranges are forgotten, and only changes are store
     );
     return record.length;
   };
-  const length = legacyCancelledRangesMax - 1;
+  const length = groupCancelledRangesMax - 1;
   setCancelled(
     source,
     Array.from({ length }, (_, at) => ({ from: 2 * at, to: 2 * at + 1 })),

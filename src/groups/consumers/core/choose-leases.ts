@@ -89,7 +89,7 @@ export class Offer implements Budget {
     if (!hasLetters(group)) {
       if (marks.length > 0) setMarks(group, []);
     } else if (marks.length === 0) {
-      // The previous leader could not store its marks, so the letters follow the records that exist now.
+      // State that was stored before release 0.9.0 has no marks, so the letters follow the records that exist now.
       markRedrive(
         group,
         partitions.map((source) => recordsOf(source).end),

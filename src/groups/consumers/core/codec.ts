@@ -23,23 +23,20 @@
  * A lane item belongs to the preceding source item. A lease that omits its worker has the previous lease's worker.
  *
  * A controls item belongs to the preceding group item. It is omitted if the group is not paused and has no `Choice` of
- * dead letters. A log below the feature level `CONTROLS_LEVEL` never contains a controls item or a `run` field.
+ * dead letters.
  *
  * A cancelled item adds to, or replaces, the cancelled offsets of the preceding source item. They last until the source
- * is cleared. The item needs the feature level `CANCEL_LEVEL`.
+ * is cleared.
  *
- * A hidden item follows the item of the lane with that key. It needs the feature level `BULK_CANCEL_LEVEL`.
+ * A hidden item and a postponed item each follow the item of the lane with that key.
  *
- * A postponed item follows the item of the lane with that key. It needs the feature level `POSTPONEMENTS_LEVEL`.
+ * A marks item belongs to the preceding group item, which has no marks without it.
  *
- * A marks item belongs to the preceding group item, which has no marks without it. It needs `REDRIVE_MARKS_LEVEL`.
+ * Retry policies are stored in a record header. For each lease that names a worker, the header holds attempts · minimum
+ * delay · maximum delay. −1 means unspecified, and −2 means unlimited.
  *
- * Retry policies are stored in a record header, which release 0.3.0 ignores. For each lease that names a worker, the
- * header holds attempts · minimum delay · maximum delay. −1 means unspecified, and −2 means unlimited.
- *
- * `Outcomes` are stored in another header, which release 0.6.0 ignores. For each source, it holds unknown below · dead
- * below · generation · discarded ranges. It needs no feature level, because a missing header shows that an older leader
- * wrote the source.
+ * `Outcomes` are stored in another header. For each source, it holds unknown below · dead below · generation ·
+ * discarded ranges. Records of release 0.3.0 have neither header, and those up to 0.6.0 lack the second.
  *
  * An error text can quote the failed record, and must be erased with it. The lane item therefore holds the placeholder
  * `ERROR_APART`, and a separate state record repeats the lane with the real text. Erasing that state record loses only
@@ -67,10 +64,7 @@ import type {
 } from "./values.ts";
 
 const VERSION = 1;
-/**
- * The placeholder for a lane's error text, which is stored in a separate state record. A leader that runs release 0.3.0
- * shows the placeholder to users.
- */
+/** The placeholder for a lane's error text, which is stored in a separate state record. */
 export const ERROR_APART = "the text of the error is not available";
 const ITEM = {
   group: 1,

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ConsumerOrder } from "#base";
 import type { Offered } from "./choose-leases.ts";
+import { StateWriter } from "./codec.ts";
 import { markOf } from "./early-letters.ts";
 import * as limits from "./limits.ts";
 import { numbersIn } from "./ranges.ts";
@@ -89,10 +90,9 @@ for (const order of ["key", "partition", "none"] as const) {
   }
 }
 
-test("below the feature level, marks are not stored, and a new leader starts again", () => {
+test("letters that were stored without marks follow the records that a new leader finds", (t) => {
+  t.mock.method(StateWriter.prototype, "marks", () => undefined);
   const queue = new Queue("none");
-  queue.featureLevel = 8;
-  queue.begin();
   queue.add(1).redrive(0).add(1).redrive(1).add(1);
   assert.equal(queue.drain(2), "r0 L0");
   assert.equal(queue.stored().get(queue.group.id)?.value.marks, undefined);

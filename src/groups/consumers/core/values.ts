@@ -15,17 +15,14 @@ export interface GroupValue {
   readonly order: ConsumerOrder;
   /** A random number that is hashed into each lease token. A reset changes it, which invalidates all earlier tokens. */
   readonly epoch: number;
-  /**
-   * Whether an operator has paused the group. This field and `choice` can be stored only once the log's feature level
-   * is at least `CONTROLS_LEVEL`.
-   */
+  /** Whether an operator has paused the group. */
   readonly isPaused?: boolean;
   /**
    * Present if an operator has redriven or discarded individual dead letters. If it is absent, all dead letters below
    * `redriveTo` have been redriven, and no others.
    */
   readonly choice?: Choice | undefined;
-  /** The marks of the unfinished redrives, oldest first. They are stored only from `REDRIVE_MARKS_LEVEL` on. */
+  /** The marks of the unfinished redrives, oldest first. */
   readonly marks?: readonly RedriveMark[];
 }
 
@@ -127,13 +124,12 @@ export interface LaneValue {
   readonly leasedTo: number;
   /**
    * With `order: "key"`: the offsets of the lane's records after `from` and below `leasedTo`, if any. They are stored
-   * because a new leader can receive results for them before its scanner has found them. Storing them requires the
-   * feature level `CONTROLS_LEVEL`.
+   * because a new leader can receive results for them before its scanner has found them.
    */
   readonly leasedLater?: readonly number[] | undefined;
   /**
    * With `order: "key"`: the lane's records below this offset are cancelled, except for `from` and `leasedLater`. It is
-   * set only if the group has no room for their ranges, and needs the feature level `BULK_CANCEL_LEVEL`.
+   * set only if the group has no room for their ranges.
    */
   readonly cancelledTo?: number;
   /** The lane's records below this offset are suspected of crashing workers, and are leased alone. See `probes.ts`. */
@@ -153,7 +149,7 @@ export interface LaneValue {
   readonly notBeforeMs: number;
   /**
    * Whether the latest result postponed the record rather than failing it. It is stored only if the record has also
-   * failed, and needs the feature level `POSTPONEMENTS_LEVEL`.
+   * failed.
    */
   readonly wasPostponed?: boolean;
   readonly error: string;

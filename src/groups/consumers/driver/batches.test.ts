@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONTROLS_LEVEL, ProglogError } from "#base";
 import { offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 
 test("a lease has several records of its key, which the next leader repeats and finishes", () =>
@@ -9,24 +8,12 @@ test("a lease has several records of its key, which the next leader repeats and 
     const poll = { runRecords: 4, requestId: "first" };
     const leases = await rig.lease(poll);
     assert.deepEqual(offsetsOf(leases), [0, 2, 4, 5, 1, 3]);
-    assert.deepEqual([rig.summary.leasedRecords, rig.replica.levels.current], [6, CONTROLS_LEVEL]);
+    assert.equal(rig.summary.leasedRecords, 6);
     await rig.failOver();
     assert.deepEqual(await rig.lease(poll), leases);
     await rig.report(resultOf(leases[0] ?? assert.fail(), "fail", { offset: 4, delayMs: 0 }));
     assert.equal(rig.summary.lagRecords, 5);
     assert.deepEqual(offsetsOf(await rig.lease({ runRecords: 4 })), [4], "a retry is alone");
-  }));
-
-test("nothing is leased with a new field while the level cannot rise", () =>
-  withRig(async (rig) => {
-    await rig.produce(["a", "a"]);
-    const refusal = new ProglogError("UNAVAILABLE", "upgrade all servers first");
-    await rig.failOver({ changeTopic: () => Promise.reject(refusal) });
-    const limited = [{ settings: { ratePerSecond: 1 } }, { settings: { groupConcurrency: 1 } }];
-    for (const fields of [{ runRecords: 2 }, { maxRecords: 2 }, ...limited]) {
-      await assert.rejects(rig.lease(fields), refusal);
-    }
-    assert.deepEqual(offsetsOf(await rig.lease()), [0]);
   }));
 
 test("workers share a rate, which saves a quarter second and wakes their polls", () =>

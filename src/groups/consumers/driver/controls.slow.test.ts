@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONSUMERS_LEVEL, CONTROLS_LEVEL, CONTROLS_SETTINGS, ProglogError } from "#base";
 import type { ChangeGroupResponse, Clock, ConsumerOrder, GroupRange, WorkRequest } from "#base";
 import { LANE_LIMITS } from "#groups/consumers/core";
 import type { ConsumerChange } from "#server/service";
@@ -69,25 +68,10 @@ test("a pause stops new leases, lets handlers finish, and outlasts a rewrite and
     assert.equal(rig.summary.paused, undefined);
   }));
 
-test("only a change of a group raises the level, and it changes nothing if that is refused", () =>
+test("a change of an unknown group is rejected", () =>
   withRig(async (rig) => {
     await rig.work();
-    await rig.replica.appends.changeTopic({
-      kind: "set",
-      name: KEY.topic,
-      settings: CONTROLS_SETTINGS,
-    });
     await assert.rejects(change(rig, { group: "other", paused: true }), { code: "UNKNOWN_GROUP" });
-    const refusal = new ProglogError("UNAVAILABLE", "upgrade all servers first");
-    await rig.failOver({ changeTopic: () => Promise.reject(refusal) });
-    await assert.rejects(change(rig, { paused: true }), refusal);
-    assert.deepEqual(
-      [rig.replica.levels.current, rig.summary.paused],
-      [CONSUMERS_LEVEL, undefined],
-    );
-    await rig.failOver();
-    await change(rig, { paused: true });
-    assert.equal(rig.replica.levels.current, CONTROLS_LEVEL);
   }));
 
 test("a retry ends one wait, or more waits than fit into an entry", (t) =>

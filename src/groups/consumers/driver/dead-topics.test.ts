@@ -137,7 +137,7 @@ test("the letters of a deleted group get the retention of their source, until it
       // As a tool does that writes back what it has read.
       await set(rig, DEAD_TOPIC, shown);
       const stored = rig.topics.named(DEAD_TOPIC)?.settings ?? {};
-      assert.equal(stored["retention.ms"], undefined, "no setting that 0.3.0 would apply");
+      assert.equal(stored["retention.ms"], undefined);
       assert.deepEqual(shownSettings(rig), shown);
       await rig.failOver();
     }
@@ -193,7 +193,7 @@ test("a leader confirms the due expiry of an earlier one only if the group is ab
       assert.equal(expiryIn(rig)?.term, term - 1);
       await rig.failOver();
     };
-    // The group has returned under a leader of 0.3.0.
+    // The group exists again, but the expiry is still stored.
     await inherit();
     await rig.until(() => expiryIn(rig) === undefined);
 

@@ -5,7 +5,6 @@ import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   concatBytes,
-  CONSUMERS_LEVEL,
   encodeBatch,
   ProglogError,
   putVarint,
@@ -160,43 +159,19 @@ test("large records, outputs and dead letters are spread over answers and entrie
     assert.equal(rig.topics.listed.named("bills")?.partitions[0]?.nextOffset, 3);
   }));
 
-test("while a server is older, large outputs fail, and a large letter gets its value at a redrive", (t) =>
+test("a large record keeps its value as a dead letter, in a redrive and as an output", () =>
   withRig(async (rig) => {
-    t.mock.getter(rig.topics, "takesLargeRecords", () => false);
     const settings = { "max.message.bytes": "9000000" };
     await rig.replica.appends.changeTopic({ kind: "create", name: "bills", settings });
     await rig.topics.appendBatch(lz4Batch(1, encodeLz4(recordOf(0, 3_000_000))), { to: TO });
     await rig.report(resultOf(await rig.leaseOne(POLL), "reject"));
     await rig.until(() => rig.counts["dead"] === 1);
-    assert.equal((await rig.read(DEAD_TOPIC))[0]?.value, null);
+    assert.equal((await rig.read(DEAD_TOPIC))[0]?.value?.length, 3_000_000);
     await rig.consumers.table?.redrive(KEY);
     const lease = await rig.leaseOne(POLL);
-    const value = lease.records[0]?.value ?? null;
-    assert.equal(value?.length, 3_000_000);
-    const outputs = [{ topic: "bills", record: { value } }];
-    assert.deepEqual(await rig.report(resultOf(lease, "done", { outputs })), ["BATCH_TOO_LARGE"]);
-    assert.equal(rig.replica.levels.current, CONSUMERS_LEVEL);
-  }));
-
-test("while a server cannot confirm large records, only their own outputs and letters wait", (t) =>
-  withRig(async (rig) => {
-    const offline = new ProglogError("UNAVAILABLE", "no response from c");
-    const requireLevel = t.mock.method(rig.topics, "requireLevel", () => Promise.reject(offline));
-    const settings = { "max.message.bytes": "9000000" };
-    await rig.replica.appends.changeTopic({ kind: "create", name: "bills", settings });
-    await rig.topics.appendBatch(lz4Batch(1, encodeLz4(recordOf(0, 3_000_000))), { to: TO });
-    const lease = await rig.leaseOne(POLL);
-    const outputs = [{ topic: "bills", record: { value: new Uint8Array(3_000_000) } }];
-    await assert.rejects(rig.report(resultOf(lease, "done", { outputs })), offline);
-    assert.deepEqual(await rig.report(resultOf(lease, "reject")), []);
-    await rig.until(() => requireLevel.mock.callCount() > 2, 100);
-    assert.deepEqual(
-      [rig.counts["dead"], rig.replica.levels.current],
-      [undefined, CONSUMERS_LEVEL],
-    );
-    requireLevel.mock.restore();
-    await rig.until(() => rig.counts["dead"] === 1, 100);
-    assert.equal((await rig.read(DEAD_TOPIC))[0]?.value?.length, 3_000_000);
+    const outputs = [{ topic: "bills", record: { value: lease.records[0]?.value ?? null } }];
+    assert.deepEqual(await rig.report(resultOf(lease, "done", { outputs })), []);
+    assert.equal((await rig.read("bills"))[0]?.value?.length, 3_000_000);
   }));
 
 for (const [kind, valueBytes] of [

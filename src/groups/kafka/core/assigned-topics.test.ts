@@ -70,7 +70,7 @@ for (const [protocol, join] of Object.entries({ classic: joinClassic, modern: jo
       assert.equal(lab.groups.describe("g")?.groupState, "Empty");
       lab.pass(HOUR_MS - 1);
       const next = new GroupTable(lab.known);
-      next.restore(lab.table.encode({ withVacated: true }));
+      next.restore(lab.table.encode());
       next.deleteUnused();
       assert.deepEqual(readersOf(lab, "orders", next), ["g"]);
       lab.pass(1);

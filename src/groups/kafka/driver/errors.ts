@@ -7,13 +7,9 @@ export function notCoordinating(): ProglogError {
   return new ProglogError("NOT_LEADER", text, { notAppended: true });
 }
 
-/**
- * Converts an error to a ConsumerGroupHeartbeat error code. The error comes either from matching the subscription
- * pattern, or from raising the cluster's feature level.
- */
-export function heartbeatErrorOf({ code, details }: ProglogError): number {
-  if (code === "INVALID_ARGUMENT") return GROUP_ERROR.invalidPattern;
-  if (code === "NOT_LEADER") return GROUP_ERROR.notCoordinator;
-  const needsUpgrade = details["retryable"] === "false";
-  return needsUpgrade ? GROUP_ERROR.unsupportedVersion : GROUP_ERROR.coordinatorNotAvailable;
+/** Converts an error from matching the subscription pattern to a ConsumerGroupHeartbeat error code. */
+export function heartbeatErrorOf({ code }: ProglogError): number {
+  return code === "INVALID_ARGUMENT"
+    ? GROUP_ERROR.invalidPattern
+    : GROUP_ERROR.coordinatorNotAvailable;
 }

@@ -1,17 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GROUPS_TOPIC, ProglogError } from "#base";
+import { GROUPS_TOPIC } from "#base";
 import type { Observer } from "#base";
 import { ClusterClient } from "#clients/node";
-import { replicaBehind } from "../../../agent/released/replica.ts";
 import { encodeOffsetsEntry } from "../core/entry-codec.ts";
 import { ClusterLog } from "#cluster/replica";
 import { startTestServer } from "#clients/test-server";
 import type { TestServer } from "#clients/test-server";
 import { FakeClock } from "../../../cluster/replica/testing/harness.ts";
 import { GroupLog } from "./group-log.ts";
-import type { RaiseLevel } from "./group-log.ts";
-import * as limits from "./limits.ts";
 import * as serviceLimits from "../../../server/service/limits.ts";
 import * as groupLimits from "../core/limits.ts";
 
@@ -22,23 +19,16 @@ const clock = new FakeClock();
 /** Without a Kafka port, no coordinator writes to the topic. */
 const start = (): Promise<TestServer> => startTestServer({ settings: { kafkaPort: 0 } });
 
-function openLog(
-  server: TestServer,
-  events: string[] = [],
-  raiseLevel?: RaiseLevel,
-): Promise<GroupLog> {
+function openLog(server: TestServer, events: string[] = []): Promise<GroupLog> {
   const gate = { enter: () => undefined, leave: () => undefined };
-  const topics = new ClusterLog(replicaBehind(server.agent.replica), {
+  const topics = new ClusterLog(server.agent.replica, {
     gate,
     ask: () => assert.fail(),
   });
   const observer = { log: (_level: string, event: string) => events.push(event) };
   const deleteBefore = (): Promise<void> => Promise.resolve();
   const options = { topics, deleteBefore, clock, observer: observer as unknown as Observer };
-  return GroupLog.open(
-    { ...options, ...(raiseLevel && { raiseLevel }) },
-    AbortSignal.timeout(30_000),
-  );
+  return GroupLog.open(options, AbortSignal.timeout(30_000));
 }
 
 function committed(groupId: string, offset: number, metadata = ""): Uint8Array {
@@ -151,16 +141,4 @@ test("a table is due after many small entries and a pause, and a large table aft
   assert.equal(log.isTableDue, false);
   await commit(many);
   assert.equal(log.isTableDue, true);
-});
-
-test("a snapshot that would drop holds waits for an offline server, but not forever", async (t) => {
-  await using server = await start();
-  const offline = new ProglogError("UNAVAILABLE", "no response from c");
-  const log = await openLog(server, [], () => Promise.reject(offline));
-  await log.append(committed("a", 1));
-  t.mock.getter(log.table, "vacatingGroupIds", () => ["a"]);
-  for (let count = 0; count < limits.groupTablePostponementsMax; count++) {
-    assert.equal(await log.writeTable(), false);
-  }
-  assert.deepEqual([await log.writeTable(), await log.writeTable()], [true, false]);
 });

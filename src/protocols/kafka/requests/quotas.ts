@@ -104,10 +104,7 @@ async function store(
 
 function failureOf(caught: unknown): Outcome {
   const error = ProglogError.from(caught);
-  // A feature level that is held back must not look like a timeout, which clients retry without showing the message.
-  const isBlocked = error.code === "UNAVAILABLE" && !error.retryable;
-  const errorCode = isBlocked ? KAFKA_ERROR.policyViolation : adminErrorOf(error);
-  return { errorCode, errorMessage: error.message };
+  return { errorCode: adminErrorOf(error), errorMessage: error.message };
 }
 
 function changeOf({ entity, ops }: Alteration): ClientQuota {

@@ -439,7 +439,7 @@ export class CallAccess {
     const { subject } = this.caller;
     return denied(
       subject === ""
-        ? `a call that was forwarded without its client's identity is not permitted to administer ${what}: an ACL line denies it to some client. Send the call to the leader, or upgrade all servers and give them the same ACL`
+        ? `a call that was forwarded without its client's identity is not permitted to administer ${what}: an ACL line denies it to some client. Send the call to the leader, or give all servers the same ACL`
         : `${subject} is not permitted to administer ${what}: an ACL line denies it${advice === undefined ? "" : `. ${advice}`}`,
     );
   }

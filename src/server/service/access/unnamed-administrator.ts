@@ -3,8 +3,9 @@ import type { Caller } from "./call-access.ts";
 import type { Action } from "./permissions.ts";
 
 /**
- * Stands for a client that a follower has admitted as an administrator of the cluster, but has not named. Followers up
- * to 0.8.0 do that. The client could be any administrator, so the deny lines of all principals apply.
+ * Stands for a client that a follower has admitted as an administrator of the cluster, but has not named. A follower
+ * does that if the leader has rejected the name, because their ACLs differ. The client could be any administrator, so
+ * the deny lines of all principals apply.
  */
 export function unnamedAdministrator(
   isDeniedToAnyone: (action: Action, topic: string) => boolean,

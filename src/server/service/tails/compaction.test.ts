@@ -172,8 +172,8 @@ function recordsIn(batch: Uint8Array): DecodedRecord[] {
 
 const rangeOf = (batch: Uint8Array): string => `${batchBaseOffset(batch)}-${batchEndOffset(batch)}`;
 
-/** What the client of release 0.2.0 does with batches: it skips records only below its first offset. */
-class ReleasedClient {
+/** A client that skips records only below its first offset. */
+class SimpleClient {
   readonly records: DecodedRecord[] = [];
   next: number;
   readonly #from: number;
@@ -229,7 +229,7 @@ test("the released client gets each surviving record once, across switches and c
     const ahead = new Partition(randomBatches(random, false));
     ahead.isCached = seed % 2 === 0;
     const from = below(random, 10);
-    const client = new ReleasedClient(from);
+    const client = new SimpleClient(from);
     while (client.next < END) {
       using reader = client.connect(chance(random, 0.4) ? behind : ahead);
       do {
@@ -252,7 +252,7 @@ test("the released client gets each surviving record once, across switches and c
 test("the released client repeats nothing if only the last record of a new batch is left", async () => {
   for (const isGzip of [false, true]) {
     const partition = new Partition([batchOf(0, 9, {}), batchOf(9, 10, {})]);
-    const client = new ReleasedClient(0);
+    const client = new SimpleClient(0);
     using reader = client.connect(partition);
     client.take(await reader.batches());
     partition.switchTo([batchOf(0, 10, { isGzip, isRemoved: (offset) => !survives(offset) })]);

@@ -1,7 +1,7 @@
 /**
  * Splits ("cuts") a batch at a stream's read offset. Compaction repacks records into new batches, so that offset can
- * fall in the middle of a batch. If the server sent the whole batch, a 0.2.0 client would deliver the records before
- * that offset a second time.
+ * fall in the middle of a batch. If the server sent the whole batch, a client that has reconnected would receive the
+ * records before that offset a second time.
  *
  * After a reconnect, a client reads from the last offset that it has already received. It discards the first batch of
  * the response if that batch ends with this offset. The split therefore puts this offset into a batch of its own.

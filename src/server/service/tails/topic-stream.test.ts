@@ -4,7 +4,6 @@ import { ServedLog } from "../../../../test/support/served-log.ts";
 import { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
-import { partitionCountFor } from "../whole-topic.ts";
 import type { RecordFormat } from "./page.ts";
 import { Tails } from "./tails.ts";
 import { WholeTopicStream } from "./topic-stream.ts";
@@ -94,18 +93,4 @@ test("streams of whole topics take only their share of the slots", async () => {
   stream.close();
   tails.takeShare(2 * COUNT + 1);
   assert.throws(() => tails.takeShare(1), { code: "RESOURCE_EXHAUSTED" });
-});
-
-test("a follower of an older leader catches up before it chooses partitions", async () => {
-  for (const known of [undefined, { partitionCount: 1 }]) {
-    let topic = known;
-    const follower = {
-      isLeading: false,
-      readBarrier: () => Promise.resolve().then(() => (topic = { partitionCount: 8 })),
-      named: () => topic,
-      partition: () => ({}),
-    } as unknown as Topics;
-    const to = { topic: "orders", partition: 0, create: true };
-    assert.equal(await partitionCountFor(follower, to, new AbortController().signal), 8);
-  }
 });

@@ -90,7 +90,7 @@ export class DelayedTopic {
     this.counter = new DelayCounter(this.records, this.listing, host.pages, owner);
   }
 
-  /** Undefined until the internal topic has a partition for job rows, which needs `JOB_IDS_LEVEL`. */
+  /** Undefined until the internal topic has a partition for job rows. */
   get rows(): JobRows | undefined {
     return (this.#rows ??= this.#openRows());
   }

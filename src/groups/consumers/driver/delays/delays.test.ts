@@ -1,15 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  DELAYS_LEVEL,
-  JOB_IDS_LEVEL,
-  encodeBatch,
-  limits,
-  partitionOfKey,
-  ProglogError,
-  rejected,
-  silentObserver,
-} from "#base";
+import { encodeBatch, limits, partitionOfKey, ProglogError, rejected, silentObserver } from "#base";
 import type { Observer, ScheduleChange } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
@@ -30,7 +21,6 @@ test("more records than fit into memory keep their order through compaction and 
       { id: "20", cancel: true },
       later("last", { id: "0", delayMs: limits.recordDelayMsMax }),
     ]);
-    assert.equal(rig.replica.levels.current, JOB_IDS_LEVEL);
     rig.clock.advance(4);
     assert.equal(await released(rig, 3), "1 2 3");
     const name = storeOf(rig).topic;
@@ -262,7 +252,7 @@ test("a call with a bad change applies none", () =>
     assert.equal(storeOf(rig).highWatermark, 0);
   }));
 
-test("cancellations and refused times create no topic, and leave the feature level", () =>
+test("cancellations and refused times create no topic", () =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
     const delay = { id: "a", cancel: true };
@@ -274,7 +264,6 @@ test("cancellations and refused times create no topic, and leave the feature lev
       await assert.rejects(send(rig, [later("bad", bad)]), { notAppended: true });
     }
     assert.throws(() => storeOf(rig), { code: "UNKNOWN_LOG" });
-    assert.ok(rig.replica.levels.current < DELAYS_LEVEL);
   }));
 
 test("delayed outputs take effect once, and a missing topic fails only their record", () =>
@@ -293,14 +282,14 @@ test("delayed outputs take effect once, and a missing topic fails only their rec
     assert.equal(await released(rig, 3), "a b c");
   }));
 
-test("before the upgrade of all servers, a delayed output fails the call and not its record", () =>
+test("if its storage is unavailable, a delayed output fails the call and not its record", () =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
     const outputs = [{ topic: "orders", record: { value: null }, delay: { delayMs: 5 } }];
     const result = resultOf(await rig.leaseOne(), "done", { outputs });
-    const refusal = new ProglogError("UNAVAILABLE", "upgrade", { details: { retryable: "false" } });
+    const refusal = new ProglogError("UNAVAILABLE", "offline", { details: { retryable: "false" } });
     await rig.failOver({ changeTopic: () => Promise.reject(refusal) });
-    await assert.rejects(rig.report(result), { message: "upgrade", retryable: false });
+    await assert.rejects(rig.report(result), { message: "offline", retryable: false });
   }));
 
 test("a topic that is created again has no pending records and no markers", () =>

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONSUMER_ORDERS, encodeBatch, OVERLAP_LEVEL, ProglogError } from "#base";
+import { CONSUMER_ORDERS, encodeBatch } from "#base";
 import type { PendingMessage } from "#base";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { bytes, resultOf, type Rig, withRig } from "../testing/rig.ts";
@@ -37,7 +37,6 @@ for (const order of CONSUMER_ORDERS) {
         const schedule = { record: { key, value: bytes("job") }, ...HOURLY };
         await rig.lease({ settings: { order } });
         await send(rig, [schedule]);
-        assert.equal(rig.replica.levels.current, OVERLAP_LEVEL);
         assert.deepEqual([await skips(rig), await skips(rig)], [false, true]);
         await rig.failOver();
         await send(rig, [schedule]);
@@ -99,19 +98,6 @@ test("if a leader ends before it has stored the offset of an occurrence, the nex
     await rig.report(resultOf(await rig.leaseOne()));
     await rig.produce(["later"]);
     assert.equal(await skips(rig), false);
-  }));
-
-test("overlap is refused while a server cannot follow it", () =>
-  withRig(async (rig) => {
-    await send(rig, [later("other", { delayMs: 5 })]);
-    await rig.failOver({
-      changeTopic: () => Promise.reject(new ProglogError("UNAVAILABLE", "upgrade")),
-    });
-    await assert.rejects(send(rig, [later("job", HOURLY)]), {
-      message: "upgrade",
-      notAppended: true,
-    });
-    assert.equal(await rig.consumers.pending("orders", "job", CALLER), null);
   }));
 
 /** Gives the rig a time of day that the result can set apart from the monotonic time. */

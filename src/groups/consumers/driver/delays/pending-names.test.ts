@@ -57,9 +57,7 @@ test("a change does not affect a job that takes the id after the lookup", (t) =>
 test("a cancellation by jobId follows the order of its call, and leaves appended jobs alone", () =>
   withRig(async (rig) => {
     const cancel = { jobId: "a", cancel: true };
-    const level = rig.topics.featureLevel;
     await send(rig, [cancel]);
-    assert.equal(rig.topics.featureLevel, level);
     await send(rig, [later("first", DELAYED), cancel]);
     const jobs = await rig.consumers.jobs();
     assert.equal((await jobs.stateOf(KEY, { jobId: "a" }, CALLER)).state, "cancelled");

@@ -21,10 +21,7 @@ export interface Terms {
    * clock was ahead then, so the due time may be wrong. 0 if a client set the due time with `reschedule`.
    */
   readonly fromMs?: number | undefined;
-  /**
-   * The schedule's `overlap` option, which applies when its previous record is still unfinished. This field and
-   * `previous` can be stored only once the log's feature level is at least `OVERLAP_LEVEL`.
-   */
+  /** The schedule's `overlap` option, which applies when its previous record is still unfinished. */
   readonly overlap?: string | undefined;
   readonly previous?: Previous | undefined;
   /** See `../job-ids/tickets.ts`. Stored only in topics that have job rows, and never for a schedule. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { DELAYS_LEVEL, JOB_ID_HEADER, JOB_ROWS_PARTITION, ProglogError } from "#base";
+import { JOB_ID_HEADER, JOB_ROWS_PARTITION, ProglogError } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { findPartition } from "#server/service";
@@ -436,17 +436,19 @@ test("clearing, and recreating the topic, forget all ids", () =>
     assert.deepEqual([await isHeld(rig, "a0"), await stateOf(rig, old)], [false, "unknown"]);
   }));
 
-test("while an older server holds the level back, only jobId is rejected", (t) =>
+test("if the partition for job rows cannot be added, only jobId is rejected", () =>
   withRig(async (rig) => {
-    const older = t.mock.method(
-      rig.topics,
-      "levelRejection",
-      () => new ProglogError("UNAVAILABLE", "upgrade"),
-    );
-    await assert.rejects(add(rig, { jobId: "a" }), /upgrade/);
+    const full = new ProglogError("RESOURCE_EXHAUSTED", "too many partitions");
+    await rig.failOver({
+      changeTopic: (change) =>
+        change.kind === "set"
+          ? Promise.reject(full)
+          : rig.replica.appends.changeTopic({ ...change, isOfServer: true }),
+    });
+    await assert.rejects(add(rig, { jobId: "a" }), /too many partitions/);
     const job = await add(rig, { delayMs: 5, dedupeId: "x" });
-    assert.deepEqual([job.receipt, rig.replica.levels.current], [undefined, DELAYS_LEVEL]);
-    older.mock.restore();
+    assert.equal(job.receipt, undefined);
+    await rig.failOver();
     assert.equal(await isHeld(rig, "a"), false);
     assert.deepEqual(await add(rig, { dedupeId: "x" }), { ...job, duplicate: true });
     rig.clock.advance(5);

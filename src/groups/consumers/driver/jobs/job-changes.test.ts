@@ -8,6 +8,7 @@ import { later, released, send } from "../testing/delays.ts";
 import { CALLER, cancelAll, die, statesOf } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { Leadership } from "../leadership.ts";
 import type { JobChanger } from "./job-changes.ts";
 
 const OUTPUTS = { outputs: [{ topic: "mail", record: { value: bytes("x") } }] };
@@ -88,17 +89,18 @@ test("the late result of a cancelled job appends no outputs", () =>
     assert.equal(await statesOf(rig), "retrying cancelled");
   }));
 
-test("a job is not cancelled without the feature level, or if it is leased while the level rises", (t) =>
+test("a job is not cancelled if it is leased between the two lookups", (t) =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
     await rig.work();
-    const { mock } = t.mock.method(rig.topics, "requireLevel", (): Promise<void> =>
-      Promise.reject(new ProglogError("UNAVAILABLE", "upgrade")),
-    );
-    await assert.rejects(cancelAll(rig, 0), /upgrade/);
     assert.deepEqual(await cancelAll(rig, 1), [false]);
-    mock.mockImplementation(() => rig.leaseOne().then(() => undefined));
+    const { mock } = t.mock.method(Leadership.prototype, "command");
+    mock.mockImplementationOnce(async function <T>(this: Leadership, run: () => T): Promise<T> {
+      await rig.leaseOne();
+      return this.command(run);
+    });
     assert.deepEqual([await cancelAll(rig, 0), await statesOf(rig)], [[false], "active"]);
+    assert.equal(mock.callCount(), 2);
   }));
 
 /** A caller that lacks only these permissions. */

@@ -1,7 +1,7 @@
 /** The order in which jobs run after `retryJob`, a redrive or a leader change. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { JOB_ID_HEADER, REDRIVE_MARKS_LEVEL } from "#base";
+import { JOB_ID_HEADER } from "#base";
 import { abortGraceMs } from "../../core/limits.ts";
 import { CALLER, listAll } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
@@ -27,35 +27,25 @@ async function rejectAll(rig: Rig, count: number): Promise<void> {
   await rig.until(() => rig.summary.deadRecords === count);
 }
 
-for (const mayRise of [true, false]) {
-  test(`retried dead jobs keep their places after an election (level 9 allowed: ${mayRise})`, (t) =>
-    withRig(async (rig) => {
-      // The rig's log counts as upgraded. That of a new cluster rises on request.
-      if (mayRise) {
-        t.mock.method(rig.topics, "levelRejection", () => undefined);
-        t.mock.method(rig.topics, "requireLevel", () =>
-          rig.replica.levels.finalize({ isDryRun: false }),
-        );
-      }
-      await rig.produce(["a", "b"]);
-      await rejectAll(rig, 2);
-      await rig.produce(["1"]);
-      await retry(rig, 1);
-      await rig.produce(["2"]);
-      await retry(rig, 0);
-      await rig.produce(["3"]);
-      assert.equal(rig.topics.featureLevel >= REDRIVE_MARKS_LEVEL, mayRise);
-      assert.ok(await rig.consumers.rewrite());
-      await rig.failOver();
-      let order = "";
-      while (rig.summary.lagRecords > 0) {
-        const lease = await rig.leaseOne(WAITING);
-        order += textOf(lease.records[0]?.value) ?? "";
-        await rig.report(resultOf(lease));
-      }
-      assert.equal(order, mayRise ? "1b2a3" : "123ab");
-    }));
-}
+test("retried dead jobs keep their places after an election", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    await rejectAll(rig, 2);
+    await rig.produce(["1"]);
+    await retry(rig, 1);
+    await rig.produce(["2"]);
+    await retry(rig, 0);
+    await rig.produce(["3"]);
+    assert.ok(await rig.consumers.rewrite());
+    await rig.failOver();
+    let order = "";
+    while (rig.summary.lagRecords > 0) {
+      const lease = await rig.leaseOne(WAITING);
+      order += textOf(lease.records[0]?.value) ?? "";
+      await rig.report(resultOf(lease));
+    }
+    assert.equal(order, "1b2a3");
+  }));
 
 test("a new leader retries a dead job although later letters of another key are retrying", () =>
   withRig(async (rig) => {

@@ -74,10 +74,10 @@ test("deleted finished records keep their outcome, and a deleted letter costs on
     assert.equal(await statesOf(rig), "unknown unknown unknown unknown finished dead");
   }));
 
-test("the jobs that an older leader may have passed are unknown", () =>
+test("the jobs below a cursor that was stored without outcomes are unknown", () =>
   withRig(async (rig) => {
     await handle(rig, "done");
-    // Such a leader writes the same record without headers.
+    // Releases up to 0.6.0 stored the same record without headers.
     const { value } = (await rig.read(CONSUMERS_TOPIC)).at(-1) ?? assert.fail();
     const to = { topic: CONSUMERS_TOPIC, partition: 0 };
     await rig.topics.appendBatch(encodeBatch([{ value }], { nowMs: rig.clock.now() }), { to });
