@@ -13,7 +13,6 @@ import {
   ProglogError,
   SCHEMAS_TOPIC,
 } from "../../src/base/index.ts";
-import { PeerCalls } from "../../src/cluster/transport/peers/calls.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { HANDLERS } from "../../src/protocols/kafka/requests/index.ts";
 import { ROUTES } from "../../src/schemas/registry/routes.ts";
@@ -54,7 +53,6 @@ p, ops, default, administer, allow
 `;
 
 const DENIED = 7;
-const UNIMPLEMENTED = 12;
 
 const ROWS: [string, Row][] = [
   ...Object.entries(METHOD_ROWS),

@@ -21,7 +21,7 @@ test("cancelling, retrying and listing jobs", async (t) => {
     (name) => `p, ${name}, mail, administer, allow\n`,
   );
   const policy = POLICY + owners.join("");
-  const { as, events } = await startGuarded(t, policy, { servers: 2, model: DENY_MODEL });
+  const { as } = await startGuarded(t, policy, { servers: 2, model: DENY_MODEL });
   const root = await as("root");
   const names = ["writer", "reader", "limited", "barred", "ops", "watcher"];
   const clients = new Map(

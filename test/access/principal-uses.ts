@@ -26,7 +26,7 @@ const SHARED = "default";
 
 /** The names of what belongs to the principal at a position. */
 export const topicOf = (at: number): string => `topic-${at}`;
-export const transactionalIdOf = (at: number): string => `transaction-${at}`;
+const transactionalIdOf = (at: number): string => `transaction-${at}`;
 const workersOf = (at: number): string => `workers-${at}`;
 const kafkaGroupOf = (at: number): string => `readers-${at}`;
 

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { connect as connectBrowser } from "../../src/clients/browser/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import type { SearchOptions, SearchPage } from "../../src/clients/node/index.ts";
-import { FakeLogServer } from "../../src/clients/node/testing/fake-log-server.ts";
 import { packed, withCount } from "../support/compressed.ts";
 import { beginCli, runCli, startServer } from "../support/server.ts";
 

@@ -19,7 +19,6 @@ import {
 const HOUR_MS = 3_600_000;
 const PATIENT = { backoff: { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS }, onError: () => undefined };
 const GROUP_PAGE = "/console/group?group=work";
-const LIST = /\/v1\/jobs(\/counts|\/record)?\?/;
 
 const cardOf = (page: Page) => page.getByRole("region", { name: "Jobs" });
 const rowsOf = (page: Page, hasText = "") => cardOf(page).getByRole("listitem").filter({ hasText });

@@ -123,7 +123,7 @@ async function untilReadiness(cluster: ClusterProcesses, at: number, is: boolean
 }
 
 const STEPS = {
-  /** The cluster begins with release 0.9.0, so this comes first. */
+  /** The cluster begins with the last release, so this comes first. */
   upgrade: ({ cluster, progress }: Scene) => replaceAll(cluster, PRESENT, progress),
   "replace a follower": async (scene: Scene) => replace(scene, await followerOf(scene.cluster)),
   "replace the leader": async (scene: Scene) => replace(scene, await scene.cluster.leader()),

@@ -6,7 +6,6 @@ import {
   BATCH_OVERHEAD_BYTES,
   concatBytes,
   encodeBatch,
-  ProglogError,
   putVarint,
   replaceRecords,
   varintSize,

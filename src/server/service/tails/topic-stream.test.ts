@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ServedLog } from "../../../../test/support/served-log.ts";
 import { ProglogError } from "#base";
 import * as limits from "../limits.ts";
-import type { PartitionReader, Topics } from "../topics.ts";
+import type { PartitionReader } from "../topics.ts";
 import type { RecordFormat } from "./page.ts";
 import { Tails } from "./tails.ts";
 import { WholeTopicStream } from "./topic-stream.ts";

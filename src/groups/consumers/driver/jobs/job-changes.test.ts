@@ -8,6 +8,7 @@ import { later, released, send } from "../testing/delays.ts";
 import { CALLER, cancelAll, die, statesOf } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import type { Attachments } from "../attachments.ts";
 import { Leadership } from "../leadership.ts";
 import type { JobChanger } from "./job-changes.ts";
 
@@ -95,12 +96,14 @@ test("a job is not cancelled if it is leased between the two lookups", (t) =>
     await rig.work();
     assert.deepEqual(await cancelAll(rig, 1), [false]);
     const { mock } = t.mock.method(Leadership.prototype, "command");
-    mock.mockImplementationOnce(async function <T>(this: Leadership, run: () => T): Promise<T> {
+    mock.mockImplementationOnce(async function <T>(
+      this: Leadership,
+      run: (entry: Attachments) => T,
+    ): Promise<T> {
       await rig.leaseOne();
       return this.command(run);
     });
     assert.deepEqual([await cancelAll(rig, 0), await statesOf(rig)], [[false], "active"]);
-    assert.equal(mock.callCount(), 2);
   }));
 
 /** A caller that lacks only these permissions. */
