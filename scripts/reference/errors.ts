@@ -157,10 +157,10 @@ const KAFKA_CAUSES: Readonly<Partial<Record<KafkaCode, string>>> = {
   24: "proglog's own consumers use this name",
   28: "the client's share for offsets is full, or a transaction has too many",
   40: "a config name is misspelt, or `min.insync.replicas` is too high",
-  44: "the cluster has reached a limit on topics, partitions or quotas, its feature level is too low for quotas, or a tool tries to change users",
+  44: "the cluster has reached a limit on topics, partitions or quotas, or a tool tries to change users",
   45: "a batch reuses a sequence number with different records",
   51: "the table of open transactions is full",
-  53: "the id belongs to another principal, or a server is too old for transactions",
+  53: "the id belongs to another principal",
   76: "`default` accepts only gzip",
   81: "the client's share for members is full",
 };
