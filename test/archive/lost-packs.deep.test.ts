@@ -228,7 +228,7 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
     env: { PROGLOG_ADDRESS: leader.rpcAddress },
   });
   assert.match(stdout, /archive-frozen/);
-  // Servers since 0.5.0 derive the warning from this text, so it must not change.
+  // Other servers derive the warning from this text, so it must not change.
   assert.match(stdout, /packs\/\S+\s+in\s+the\s+archive\s+\S+\s+is\s+frozen[,:]/);
   assert.doesNotMatch(stdout, /credentials|archive-damaged/);
   // A server without tiering learns of the pack from `head`, which lists it a moment after the status does.

@@ -44,11 +44,11 @@ async function spread(gapAfter: (offset: number) => number = () => 0): Promise<S
   return { disk, log: await openLog("/data", options) };
 }
 
-async function read({ engine }: EmbeddedLog, maxBytes = 1e6): Promise<number[]> {
-  const partition = engine.topics.named("small")?.partitions[0];
+async function read({ storage }: EmbeddedLog, maxBytes = 1e6): Promise<number[]> {
+  const partition = storage.topics.named("small")?.partitions[0];
   assert.ok(partition !== undefined);
   const options = { maxBytes, limitOffset: RECORDS };
-  const batches = await engine.partition(partition).readBatches(0, options);
+  const batches = await storage.records.partition(partition).readBatches(0, options);
   return batches.map((batch) => offsetsOf(batch).from);
 }
 
@@ -118,7 +118,7 @@ test("a repeated search for a segment reads no `.side` file, unless the first on
     const sideReads = async (): Promise<number> => {
       let reads = 0;
       disk.onCall = ({ path }) => void (reads += Number(path.endsWith(".side")));
-      const batches = await log.storage
+      const batches = await log.storage.records
         .partition(id)
         .readBatches(7, { maxBytes: 1, limitOffset: RECORDS });
       assert.deepEqual(batches.map(offsetsOf), [{ from: 7, to: 8 }]);

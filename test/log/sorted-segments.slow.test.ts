@@ -232,7 +232,6 @@ describe("a segment is not sorted", () => {
     const services = await backlog({}, SORTED_LEVEL - 1);
     const { rig } = services;
     assert.equal(await sortedCountOf(services), 0);
-    assert.ok(rig.log.retention.reclaim.sorter.needsLevel);
     rig.put(ENTRY_TYPE.featureLevel, Uint8Array.of(SORTED_LEVEL, 0, 0, 0));
     await rig.commit();
     assert.equal(await sortedCountOf(services), CLOSED_SEGMENTS);
@@ -240,10 +239,9 @@ describe("a segment is not sorted", () => {
   });
 
   test("if its batches are large", async () => {
-    const services = await Services.start({ ...SIZES, segmentBytesMax: 2e6 }, SORTED_LEVEL - 1);
+    const services = await Services.start({ ...SIZES, segmentBytesMax: 2e6 }, SORTED_LEVEL);
     await fill(services, 2 * limits.sortedBatchBytesMax);
     assert.equal(await sortedCountOf(services), 0);
-    assert.equal(services.rig.log.retention.reclaim.sorter.needsLevel, false);
     await services.rig.log.close();
   });
 

@@ -10,6 +10,7 @@ import {
 } from "../../../test/support/archived-server.ts";
 import { until } from "../../../test/support/cluster.ts";
 import { hearing } from "../../../test/support/heard.ts";
+import { DEFAULT_TARGET } from "#base";
 import { ClusterClient } from "#clients/node";
 import { restoreDataDirectory } from "./restore.ts";
 
@@ -30,7 +31,7 @@ test("deleted records stay until they are archived, also across a restart", asyn
   const heard = hearing();
   const second = await servers.start("a", SMALL, heard);
   await heard.told("archive.failed");
-  const { sizeBytes } = second.replica;
+  const { sizeBytes } = second.replica.log.entries;
   rmSync(servers.archive);
   renameSync(servers.path("away"), servers.archive);
   await untilArchived(second);

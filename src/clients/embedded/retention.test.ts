@@ -1,4 +1,4 @@
-/** A program can use `engine` without the lock that retention takes. An assertion in a pass would end its process. */
+/** The storage engine can truncate or close without the lock that retention takes. That must not fail an assertion. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";

@@ -48,8 +48,8 @@ function say(...words: readonly (string | number)[]): void {
 }
 
 /** After each append, because no merge begins while readers see an entry that is not committed. */
-function commit({ engine }: EmbeddedLog): void {
-  if (commits) engine.setCommitIndex(engine.syncedIndex);
+function commit({ storage }: EmbeddedLog): void {
+  if (commits) storage.setCommitIndex(storage.entries.syncedIndex);
 }
 
 async function write(log: EmbeddedLog): Promise<void> {

@@ -209,15 +209,15 @@ describe("retention", () => {
       return assert.fail("no cut");
     };
     const kept = await cut(COMPACT);
-    assert.deepEqual([kept.removals, kept.compacted], [[], [prices.partition]]);
+    assert.deepEqual(kept.removals, []);
     // A setting that stops the rounds must not cost the present values of the keys.
     const invalid = { ...COMPACT, "segment.ms": "soon" };
     assert.equal(compactionOf(invalid).state, "invalid");
     assert.deepEqual((await cut(invalid)).removals, []);
     for (const settings of [BOTH, { "cleanup.policy": "compact" }, {}]) {
-      const { removals, compacted } = await cut(settings);
+      const { removals } = await cut(settings);
       const { appendedBytes: removedBytes } = prices.partition.copy ?? assert.fail("no copy");
-      assert.deepEqual([removals, compacted], [[{ ...PRICES, offset: 3, removedBytes }], []]);
+      assert.deepEqual(removals, [{ ...PRICES, offset: 3, removedBytes }]);
     }
     const { removals = [] } = await cut(BOTH, kept.index);
     assert.deepEqual(

@@ -117,27 +117,6 @@ describe("the writes that sort a segment's entries", () => {
   });
 });
 
-describe("the feature level is needed", () => {
-  const cases: readonly (readonly [string, Shape, readonly [boolean, boolean]])[] = [
-    ["for a sort", {}, [true, true]],
-    ["only for a pack, if a sort does not pay", { smallFraction: 0.01 }, [false, true]],
-    ["only for a pack, with sortSegments off", { options: { sortSegments: false } }, [false, true]],
-    ["for nothing, if batches are large", { valueBytes: 9 * 1024 }, [false, false]],
-  ];
-  for (const [title, shape, expected] of cases) {
-    test(title, async (t) => {
-      const needs: boolean[] = [];
-      for (const heldIndex of [Infinity, 1]) {
-        const { log } = (await sealed(t, { ...shape, level: SORTED_LEVEL - 1 })).rig;
-        log.entries.committed.hold(heldIndex);
-        await log.retention.reclaim.run();
-        needs.push(log.retention.reclaim.sorter.needsLevel);
-      }
-      assert.deepEqual(needs, expected);
-    });
-  }
-});
-
 test("a few small batches cause no sort, but an erasure sorts them", async (t) => {
   const { services, rig } = await sealed(t, { smallFraction: 0.01 });
   await rig.log.retention.reclaim.run();

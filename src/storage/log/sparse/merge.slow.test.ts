@@ -67,12 +67,11 @@ test("a merge keeps all terms and the state, also after a restart", async () => 
   await checkWhole(rig);
 });
 
-test("a log below the level is not merged, and says that it needs the level", async () => {
+test("a log below the level is not merged", async () => {
   const { log } = await filled(30, {}, 5);
   const { segmentCount } = log.entries;
   await log.retention.reclaim.run();
   assert.equal(log.entries.segmentCount, segmentCount);
-  assert.equal(log.retention.reclaim.needsSparseLevel, true);
 });
 
 test("segments with emptied runs shrink once the level is raised", async () => {

@@ -224,10 +224,9 @@ for (const localBytes of [1, 0]) {
   });
 }
 
-test("such a first segment asks for the feature level, and is not downloaded again until it has it", async () => {
+test("such a first segment is not downloaded again until the log has the feature level", async () => {
   const { log, first, retry, allowSparse } = await withoutFirstPacks();
   for (let round = 0; round < 2; round++) await retry();
-  assert.equal(log.retention.reclaim.needsSparseLevel, true);
   const { fetchedBytes } = log.tiering.status;
   await retry();
   assert.equal(log.tiering.status.fetchedBytes, fetchedBytes);

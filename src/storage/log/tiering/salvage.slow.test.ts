@@ -135,7 +135,7 @@ test("segments whose live records are all on the disk need neither the archive n
   await rig.check();
 });
 
-test("below the level they stay cold, and the log asks for it", async () => {
+test("below the level they stay cold", async () => {
   const { disk, rig, archive } = await coldLog(5);
   const log = await reopen(rig, disk);
   await removeOthers(rig);
@@ -143,7 +143,6 @@ test("below the level they stay cold, and the log asks for it", async () => {
   await log.tiering.giveUp(look);
   await settle(log);
   assert.ok(log.tiering.status.coldSegments >= 3);
-  assert.equal(log.retention.reclaim.needsSparseLevel, true);
 });
 
 test("only the records of a lost pack are given up, and only those that were shown", async () => {
