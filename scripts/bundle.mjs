@@ -19,7 +19,7 @@ import * as path from "node:path";
 import { build, transform } from "esbuild";
 import { buildConsole } from "./console.mjs";
 import { bundledPackages, licences, sbom } from "./contents.mjs";
-import { bundleFolder, ENTRIES, root, write } from "./layout.mjs";
+import { ENTRIES, root, write } from "./layout.mjs";
 
 /** Packages with a file of their own. Any other package is a part of the file that imports it. */
 const LIBRARIES = [
@@ -338,8 +338,8 @@ function writeRequireEntry(folder) {
     .map((each) => `Object.defineProperty(entry.${each}, "name", { value: "${each}" });\n`);
   const assigned = names.map((each) => `exports.${each} = entry.${each};\n`);
   write(
-    path.join(out, bundleFolder(folder), "index.js"),
-    `"use strict";\nconst entry = require("${path.posix.relative(bundleFolder(folder), file)}");\n` +
+    path.join(out, folder, "index.js"),
+    `"use strict";\nconst entry = require("${path.posix.relative(folder, file)}");\n` +
       `Object.defineProperty(exports, "__esModule", { value: true });\n` +
       [...renamed, ...assigned].join(""),
   );
@@ -431,6 +431,6 @@ writeRequireEntry("cli");
 for (const [folder, entry] of Object.entries(ENTRIES)) {
   if (entry === "browser") continue;
   const names = writeRequireEntry(folder).join(", ");
-  const text = `export { ${names} } from "../bundle/${bundleFolder(folder)}/index.js";\n`;
+  const text = `export { ${names} } from "../bundle/${folder}/index.js";\n`;
   write(path.join(dist, entry, "index.js"), text);
 }

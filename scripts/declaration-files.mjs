@@ -7,7 +7,7 @@
  * different files instead.
  */
 import * as path from "node:path";
-import { bundleFolder, ENTRIES, root } from "./layout.mjs";
+import { ENTRIES, root } from "./layout.mjs";
 
 export const COMMENT = /\/\*[^]*?\*\//g;
 export const DECLARATION =
@@ -143,7 +143,7 @@ function separateModules(modules) {
 }
 
 function separatePath(file) {
-  if (ENTRY_FOLDERS.has(file)) return `${bundleFolder(ENTRY_FOLDERS.get(file))}/index`;
+  if (ENTRY_FOLDERS.has(file)) return `${ENTRY_FOLDERS.get(file)}/index`;
   return `types/${path.relative(source, file).replace(/\.ts$/, "").replaceAll(path.sep, "_")}`;
 }
 

@@ -16,7 +16,7 @@ import {
   RELATIVE_IMPORT,
   STAR,
 } from "./declaration-files.mjs";
-import { bundleFolder, ENTRIES, root, write } from "./layout.mjs";
+import { ENTRIES, root, write } from "./layout.mjs";
 
 const require = createRequire(import.meta.url);
 const dist = path.resolve(process.argv[2]);
@@ -181,10 +181,7 @@ for (const [name, text] of combineDeclarations(declarations)) {
   write(path.join(dist, "bundle", `${name}.d.ts`), text);
 }
 for (const [folder, entry] of Object.entries(ENTRIES)) {
-  write(
-    path.join(dist, entry, "index.d.ts"),
-    `export * from "../bundle/${bundleFolder(folder)}/index.js";\n`,
-  );
+  write(path.join(dist, entry, "index.d.ts"), `export * from "../bundle/${folder}/index.js";\n`);
 }
 write(`${cacheFile}.next`, JSON.stringify(used));
 fs.renameSync(`${cacheFile}.next`, cacheFile);

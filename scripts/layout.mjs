@@ -13,15 +13,10 @@ export const packageName = npmScope === "" ? manifest.name : `${npmScope}/proglo
 export const ENTRIES = {
   "clients/node": "client",
   "clients/embedded": "log",
-  agent: "agent",
+  "clients/embedded-server": "agent",
   "clients/browser": "browser",
   "clients/test-server": "testing",
 };
-
-/** The folder in `dist/bundle` of an entry point. Released packages have the agent in `server/`. */
-export function bundleFolder(folder) {
-  return folder === "agent" ? "server/agent" : folder;
-}
 
 export function write(file, text) {
   fs.mkdirSync(path.dirname(file), { recursive: true });

@@ -91,6 +91,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "schemas/registry",
   ],
   "clients/embedded": ["base", "storage/compression", "storage/log", "cluster/replica"],
+  "clients/embedded-server": ["agent"],
   "clients/core": ["base", "api/methods"],
   "clients/node": [
     "base",
