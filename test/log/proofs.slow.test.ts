@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { loaderWith } from "../../sim/bugs/loader.ts";
-import { ROOT, sourceWith } from "../../sim/bugs/substitution.ts";
+import { changesOf } from "../../sim/bugs/substitution.ts";
 import * as unchanged from "./proof-trials.ts";
 
 const BUG = {
@@ -13,7 +13,7 @@ const BUG = {
   replace: "endOffset <= partition.lowestOffset + 1",
   why: "a batch that ends with the first live record counts as removed",
 };
-const load = loaderWith(join(ROOT, BUG.file), await sourceWith(BUG));
+const load = loaderWith(await changesOf(BUG));
 
 async function failuresOf({ TRIALS, Reports }: typeof unchanged, name: string) {
   const [run] = TRIALS[name] ?? assert.fail();

@@ -204,31 +204,14 @@ export class Log implements AsyncDisposable {
   get hardState(): HardState {
     return this.#stateFile.hard;
   }
-  /**
-   * The creation mark: the highest feature level of the release that created the cluster. Up to that level, the log
-   * needs no `proglog cluster finalize`. It is 0 after a restore, or if an older release has ever been a member.
-   */
-  get creationLevel(): number {
-    return this.#stateFile.creationLevel;
-  }
   get failure(): ProglogError | undefined {
     return this.#appender.failure;
   }
 
   /** Resolves when term, vote and configuration are durable. */
-  saveHardState(state: Omit<HardState, "installing">): Promise<void> {
-    return this.#saveState(this.#stateFile.saveHard({ ...state, installing: 0 }));
-  }
-
-  /** Changes `creationLevel` immediately, and resolves when it is durable. */
-  async saveCreationLevel(level: number): Promise<void> {
-    if (level === this.creationLevel) return;
-    await this.#saveState(this.#stateFile.saveCreationLevel(level));
-  }
-
-  async #saveState(write: Promise<void>): Promise<void> {
+  async saveHardState(state: Omit<HardState, "installing">): Promise<void> {
     try {
-      await durably(write);
+      await durably(this.#stateFile.saveHard({ ...state, installing: 0 }));
     } catch (error) {
       throw this.#appender.fail("writing raft.state failed", error);
     }

@@ -34,12 +34,8 @@ export interface LogOptions {
    * into this object.
    */
   readonly newState?: () => SideState | undefined;
-  /** The Raft configuration, the vote and the `Log.creationLevel` with which a newly created log starts. */
-  readonly initial?: {
-    readonly configuration: Configuration;
-    readonly vote: number;
-    readonly creationLevel?: number;
-  };
+  /** The Raft configuration and the vote with which a newly created log starts. */
+  readonly initial?: { readonly configuration: Configuration; readonly vote: number };
   /**
    * - `make`: creates a log if there is none, as at the first start.
    * - `refuse`: throws `DATA_LOSS`, because an existing log was lost.

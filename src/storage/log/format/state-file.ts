@@ -87,9 +87,7 @@ const CUTTING = 2;
  * - A copy: magic "PLRS" u32 · version u32 · checksum u32 (CRC-32 of the version and everything
  *   after the checksum) · configuration bytes u16 · flags u16 (1: damaged) · sequence u64 · term
  *   u64 · vote u64 · configuration index u64 · installing u64 · configuration.
- * - Directly after a copy, if the cluster has the creation mark: its level u32 · checksum u32 (CRC-32 of the copy and
- *   the level). Releases up to 0.8.0 ignore these bytes. They invalidate them with their first vote, because that
- *   changes the copy.
+ *   The rest of its slot is ignored. Release 0.9.0 wrote 8 more bytes there.
  * - The synced mark: magic "PLMK" u32 · version u32 · checksum u32 · flags u32 (1: clean, 2: cutting) ·
  *   index u64 · term u64 · next offset u64 · segment u64 · segment length u64.
  * - Directly after the mark: the commit index u64 · checksum u32 (CRC-32 of the mark and the commit index). Files of
@@ -107,7 +105,6 @@ const COPY_HEAD_BYTES = 56;
 const MARK_HEAD_BYTES = 56;
 const MARK_CHECKSUM_AT = MARK_HEAD_BYTES + 8;
 const MARK_BYTES = MARK_CHECKSUM_AT + 4;
-const CREATION_MARK_BYTES = 8;
 assert(limits.configurationBytesMax + COPY_HEAD_BYTES <= SLOT_BYTES, "a copy fits into its slot");
 
 export class StateFile {
@@ -115,7 +112,6 @@ export class StateFile {
   readonly #fsync: boolean;
   #sequence: number;
   #hard: HardState;
-  #creationLevel: number;
   #mark: SyncedMark | undefined;
   #queue: Promise<void> = Promise.resolve();
 
@@ -124,7 +120,6 @@ export class StateFile {
     this.#fsync = fsync;
     this.#sequence = found.sequence;
     this.#hard = found.hard;
-    this.#creationLevel = found.creationLevel;
     this.#mark = found.mark;
   }
 
@@ -134,24 +129,18 @@ export class StateFile {
     path: string,
     hard: HardState,
     options: { readonly directory: string; readonly fsync: boolean },
-    creationLevel = 0,
   ): Promise<StateFile> {
     const temporary = `${path}.tmp`;
     const file = await disk.open(temporary, "replace");
     await closeOnError(file, async () => {
       await file.write(new Uint8Array(STATE_FILE_BYTES), 0);
-      const bytes = encodeSlot({ hard, sequence: 1, creationLevel });
+      const bytes = encodeCopy(hard, 1);
       for (const at of COPY_AT) await file.write(bytes, at);
       await file.sync();
       await disk.rename(temporary, path);
       await disk.syncDirectory(options.directory);
     });
-    return new StateFile(file, options.fsync, {
-      sequence: 1,
-      hard,
-      creationLevel,
-      mark: undefined,
-    });
+    return new StateFile(file, options.fsync, { sequence: 1, hard, mark: undefined });
   }
 
   /**
@@ -172,7 +161,7 @@ export class StateFile {
       await file.close();
       return undefined;
     }
-    const whole = encodeSlot(best);
+    const whole = encodeCopy(best.hard, best.sequence);
     for (const [i, at] of COPY_AT.entries()) {
       if (!isBetter(best, copies[i])) continue;
       await file.write(whole, at);
@@ -190,20 +179,9 @@ export class StateFile {
     return this.#mark;
   }
 
-  /** See `Log.creationLevel`. */
-  get creationLevel(): number {
-    return this.#creationLevel;
-  }
-
   /** Resolves when the state is durable in both copies. */
   saveHard(hard: HardState): Promise<void> {
     return this.#inOrder(() => this.#writeCopies(hard));
-  }
-
-  /** Changes `creationLevel` immediately, and resolves when it is durable. */
-  saveCreationLevel(level: number): Promise<void> {
-    this.#creationLevel = level;
-    return this.#inOrder(() => this.#writeCopies(this.#hard));
   }
 
   /**
@@ -246,8 +224,7 @@ export class StateFile {
   }
 
   async #writeCopies(hard: HardState): Promise<void> {
-    const sequence = ++this.#sequence;
-    const bytes = encodeSlot({ hard, sequence, creationLevel: this.#creationLevel });
+    const bytes = encodeCopy(hard, ++this.#sequence);
     for (const at of COPY_AT) {
       await this.#file.write(bytes, at);
       await this.#file.sync();
@@ -265,34 +242,15 @@ export class StateFile {
 interface Copy {
   readonly sequence: number;
   readonly hard: HardState;
-  readonly creationLevel: number;
 }
 
 interface Found extends Copy {
   readonly mark: SyncedMark | undefined;
 }
 
-/** Two copies with the same sequence differ only if the creation mark of one is damaged. */
 function isBetter(copy: Copy | undefined, than: Copy | undefined): boolean {
   if (copy === undefined || than === undefined) return copy !== undefined;
-  if (copy.sequence !== than.sequence) return copy.sequence > than.sequence;
-  return copy.creationLevel > than.creationLevel;
-}
-
-/** Encodes a copy and the creation mark. Losing the mark is harmless, so it is omitted if the slot is full. */
-function encodeSlot({ hard, sequence, creationLevel }: Copy): Uint8Array {
-  const copy = encodeCopy(hard, sequence);
-  if (creationLevel === 0 || copy.length + CREATION_MARK_BYTES > SLOT_BYTES) return copy;
-  const bytes = new Uint8Array(copy.length + CREATION_MARK_BYTES);
-  bytes.set(copy);
-  putU32(bytes, copy.length, creationLevel);
-  putU32(bytes, copy.length + 4, crc32(bytes.subarray(0, copy.length + 4)));
-  return bytes;
-}
-
-function creationLevelIn(slot: Uint8Array, at: number): number {
-  if (at + CREATION_MARK_BYTES > SLOT_BYTES) return 0;
-  return getU32(slot, at + 4) === crc32(slot.subarray(0, at + 4)) ? getU32(slot, at) : 0;
+  return copy.sequence > than.sequence;
 }
 
 function encodeCopy(hard: HardState, sequence: number): Uint8Array {
@@ -329,7 +287,6 @@ function decodeCopy(slot: Uint8Array): Copy | undefined {
   }
   return {
     sequence: getU64(slot, 16),
-    creationLevel: creationLevelIn(slot, end),
     hard: {
       term: getU64(slot, 24),
       vote: getU64(slot, 32),

@@ -233,17 +233,12 @@ function openState(options: ResolvedLogOptions): Promise<StateFile | undefined> 
 }
 
 function createFirstState(options: ResolvedLogOptions, isLost: boolean): Promise<StateFile> {
-  if (isLost) return createState(options, emptiedHardState(options));
-  return createState(options, freshHardState(options), options.initial.creationLevel);
+  return createState(options, isLost ? emptiedHardState(options) : freshHardState(options));
 }
 
-function createState(
-  options: ResolvedLogOptions,
-  hard: HardState,
-  creationLevel?: number,
-): Promise<StateFile> {
+function createState(options: ResolvedLogOptions, hard: HardState): Promise<StateFile> {
   const path = join(options.directory, STATE_FILE);
-  return StateFile.create(options.disk, path, hard, options, creationLevel);
+  return StateFile.create(options.disk, path, hard, options);
 }
 
 /** The segments of the log, oldest first. Throws if one is missing. */
