@@ -12,7 +12,7 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
   cluster: STORAGE_EVENTS,
   slow: [...DISK_EVENTS, "spells"],
   greedy: ["finalRestarts", "backfills", "joins", "interruptedBackfills"],
-  upgrades: ["finalRestarts", "confirmedRises", "rejections.missingServer"],
+  upgrades: ["finalRestarts"],
   groups: ["assignments"],
   "modern-groups": ["assignments"],
   consumers: ["deliveries"],

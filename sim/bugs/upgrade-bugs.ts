@@ -1,33 +1,33 @@
 import type { Mistake } from "./bug.ts";
 
-/** Mistakes that lock an older release out, or that prevent a rise of the feature level. */
+/** Mistakes that lock an older release out, or that write below the base level. */
 export const UPGRADE_BUGS: readonly Mistake[] = [
   {
     name: "rise-trusts-announcements",
-    file: "src/cluster/replica/levels/confirmations.ts",
-    find: "    if (confirmed === undefined) {",
-    replace: "    if (confirmed === undefined) {\n      return undefined;",
+    file: "src/cluster/replica/levels/feature-levels.ts",
+    find: "this.#reached < wanted ? await confirm() : undefined",
+    replace: "undefined",
     why: "the leader trusts what a stopped server announced earlier, and locks out its older release",
   },
   {
     name: "rise-skips-learners",
     file: "src/cluster/replica/levels/confirmations.ts",
-    find: "return membersOf(consensus.configuration).filter(",
-    replace: "return consensus.configuration.voters.filter(",
+    find: "membersOf(configuration).filter(",
+    replace: "configuration.voters.filter(",
     why: "a learner that is offline during a rise is locked out",
   },
   {
-    name: "older-member-keeps-mark",
-    file: "src/agent/cluster/releases.ts",
-    find: "if (otherLevel < log.creationLevel)",
-    replace: "if (otherLevel > 0 && otherLevel < log.creationLevel)",
-    why: "a cluster that was rolled back rises without a finalize",
+    name: "every-leader-rises",
+    file: "src/cluster/replica/levels/feature-levels.ts",
+    find: "return isFirstLeader ?",
+    replace: "return true ?",
+    why: "an upgraded cluster rises without a finalize, and cannot be rolled back",
   },
   {
-    name: "joiner-lacks-mark",
-    file: "src/agent/cluster/links.ts",
-    find: "this.join(clusterId, program?.creationLevel)",
-    replace: "this.join(clusterId)",
-    why: "a new cluster needs a finalize once another server has joined it",
+    name: "old-level-is-kept",
+    file: "src/cluster/replica/levels/feature-levels.ts",
+    find: "if (this.current >= baseLevel) return undefined;",
+    replace: "if (this.current > 0) return undefined;",
+    why: "an upgraded leader writes entries that the log's level does not announce",
   },
 ];

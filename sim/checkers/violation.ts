@@ -58,7 +58,7 @@
  *
  * Fairness among writers: F1 to F7, see `sim/greedy/run.ts`.
  *
- * Rises of the feature level: N1 to N3, see `sim/upgrades/run.ts`.
+ * Rises of the feature level: N1 to N4, see `sim/upgrades/run.ts`.
  *
  * Consumer groups: C1 to C10, see `sim/groups/checker.ts`.
  *

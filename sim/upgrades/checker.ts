@@ -1,27 +1,23 @@
-import { FEATURE_LEVEL_MAX } from "../../src/base/index.ts";
+import { BASE_LEVEL, FEATURE_LEVEL_MAX } from "../../src/base/index.ts";
 import type { ConfigurationMember } from "../../src/base/index.ts";
 import type { Site } from "../harness/index.ts";
 
-/** These repeat the manual's numbers, so that a change of the product's constants cannot weaken the rules. */
-export const CONFIRMED_LEVEL_MIN = 8;
-export const FINALIZED_LEVEL_MIN = 9;
-
-/** A request that a server has not completed yet. */
-export interface OpenRequest {
+/** A finalize that a server has not completed yet. */
+export interface OpenFinalize {
   readonly atMs: number;
-  /** When the oldest request that was open at `atMs` began. The two can share a confirmation. */
-  readonly sharedSinceMs: number;
-  /** The highest level that an operator has allowed with this request; 0 unless it is a finalize. */
-  readonly finalizedLevel: number;
+  /** The highest level that the operator has allowed. */
+  readonly levelMax: number;
 }
 
 /** A leader appends an entry that raises the feature level. */
 export interface Rise {
   readonly leader: ConfigurationMember;
+  readonly isFirstLeader: boolean;
+  readonly previousLevel: number;
   readonly level: number;
   readonly members: readonly ConfigurationMember[];
-  readonly hasMark: boolean;
-  readonly requests: readonly OpenRequest[];
+  /** The oldest comes first. */
+  readonly finalizes: readonly OpenFinalize[];
 }
 
 /** Judges each rise by what the processes really ran, not by what they announced. See `run.ts` for the rules. */
@@ -29,14 +25,9 @@ export class RiseChecker {
   readonly #site: Pick<Site, "world" | "report" | "count">;
   /** By replica id, then by level: when the server last ran a release that allowed the level. */
   readonly #allowedAtMs: Map<number, number[]> = new Map();
-  #firstOlder: { readonly name: string; readonly atMs: number } | undefined;
 
   constructor(site: Pick<Site, "world" | "report" | "count">) {
     this.#site = site;
-  }
-
-  get hadOlderMember(): boolean {
-    return this.#firstOlder !== undefined;
   }
 
   /** A server has handled an event, so it is neither stopped nor hung. */
@@ -45,22 +36,25 @@ export class RiseChecker {
     this.#allowedAtMs.set(replicaId, times.fill(this.#site.world.nowMs, 0, allowedLevel + 1));
   }
 
-  /** An older release has replicated an entry. The cluster cannot know of one that never reached another server. */
-  olderTookPart(name: string): void {
-    this.#firstOlder ??= { name, atMs: this.#site.world.nowMs };
-  }
-
   rose(rise: Rise): void {
-    const { world } = this.#site;
-    const askedAtMs = Math.min(world.nowMs, ...rise.requests.map((each) => each.sharedSinceMs));
-    world.note("rise", rise.level);
-    this.#site.count("rises");
-    if (rise.level >= CONFIRMED_LEVEL_MIN || !rise.hasMark) this.#checkConfirmed(rise, askedAtMs);
-    if (rise.level >= FINALIZED_LEVEL_MIN) this.#checkFinalized(rise, askedAtMs);
+    const site = this.#site;
+    const { leader, isFirstLeader, previousLevel, level } = rise;
+    const finalize = rise.finalizes.find(({ levelMax }) => levelMax >= level);
+    site.world.note("rise", level);
+    if (level <= BASE_LEVEL) {
+      if (previousLevel > 0) site.count("risesFromOldLevel");
+    } else if (isFirstLeader && previousLevel === 0) {
+      site.count("risesAtCreation");
+      this.#checkAllowed(rise, 0);
+    } else if (finalize === undefined) {
+      site.report("N2", `${leader.name} raises the log to level ${level} without a finalize`);
+    } else {
+      site.count("finalizes");
+      this.#checkAllowed(rise, finalize.atMs);
+    }
   }
 
-  #checkConfirmed({ leader, level, members }: Rise, askedAtMs: number): void {
-    this.#site.count("confirmedRises");
+  #checkAllowed({ leader, level, members }: Rise, askedAtMs: number): void {
     for (const { name, replicaId } of members) {
       const atMs = this.#allowedAtMs.get(replicaId)?.[level] ?? -1;
       if (atMs >= askedAtMs) continue;
@@ -68,20 +62,6 @@ export class RiseChecker {
       this.#site.report(
         "N1",
         `${leader.name} raises the log to level ${level} for a request at ${Math.round(askedAtMs)} ms, but ${name} (${replicaId}) has not run a release that allows it ${since}`,
-      );
-    }
-  }
-
-  #checkFinalized({ leader, level, requests }: Rise, askedAtMs: number): void {
-    const older = this.#firstOlder;
-    if (requests.some(({ finalizedLevel }) => finalizedLevel >= level)) {
-      this.#site.count("finalizes");
-    } else if (older === undefined || older.atMs >= askedAtMs) {
-      this.#site.count("risesWithoutFinalize");
-    } else {
-      this.#site.report(
-        "N2",
-        `${leader.name} raises the log to level ${level} without a finalize, although ${older.name} ran an older release at ${Math.round(older.atMs)} ms`,
       );
     }
   }

@@ -1,24 +1,22 @@
 import type { ReleaseOptions } from "../../src/agent/cluster/releases.ts";
 import {
+  BASE_LEVEL,
   chance,
   FEATURE_LEVEL_MAX,
   getU32,
   membersOf,
   ProglogError,
   type Random,
+  TOPICS_LEVEL,
 } from "../../src/base/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
-import { ENTRY_TYPE, type Log } from "../../src/storage/log/index.ts";
+import { type Entry, ENTRY_TYPE, type Log } from "../../src/storage/log/index.ts";
 import { Fleet } from "../cluster/fleet.ts";
 import type { Host, Services } from "../cluster/host.ts";
-import { type OpenRequest, RiseChecker } from "./checker.ts";
+import { type OpenFinalize, RiseChecker } from "./checker.ts";
 
-/** What the fleet remembers about one life of a server. */
-interface Life {
-  readonly lastIndexAtStart: number;
-  readonly requests: Set<OpenRequest>;
-  hasMark: boolean;
-}
+/** A leader appends these without deciding a proposal. */
+const RAFT_TYPES: readonly number[] = [ENTRY_TYPE.noop, ENTRY_TYPE.configuration];
 
 /** Whole servers that run different releases. Each life of a server runs the release that was installed at its start. */
 export class MixedFleet extends Fleet {
@@ -27,7 +25,7 @@ export class MixedFleet extends Fleet {
   onLearner: ((host: Host) => void) | undefined;
   readonly #installed: Map<Host, ReleaseOptions> = new Map();
   readonly #keptDown: Set<Host> = new Set();
-  readonly #lives: WeakMap<Services, Life> = new WeakMap();
+  readonly #lives: WeakSet<Services> = new WeakSet();
   /** By replica id: the highest level of the release with which the server last started. */
   readonly #startedWith: Map<number, number> = new Map();
   readonly #learnerIds: Set<number> = new Set();
@@ -84,15 +82,9 @@ export class MixedFleet extends Fleet {
     }
     super.look(host);
     if (services === undefined || log === undefined) return;
-    const life = this.#lives.get(services) ?? this.#started(host, services, log);
+    if (!this.#lives.has(services)) this.#started(host, services, log);
     const { replica } = services.cluster;
     this.rises.ran(host.replicaId, allowedLevelOf(release));
-    if (isOlder(release) && replica.status.commitIndex > life.lastIndexAtStart) {
-      this.rises.olderTookPart(host.name);
-    }
-    const hasMark = log.creationLevel > 0;
-    if (life.hasMark && !hasMark) this.count("clearedMarks");
-    life.hasMark = hasMark;
     if (replica.isLeading) this.#noteLearners(replica);
   }
 
@@ -103,7 +95,7 @@ export class MixedFleet extends Fleet {
     this.exited(host, new ProglogError("UNSUPPORTED_FORMAT", "the log has a higher feature level"));
   }
 
-  #started(host: Host, services: Services, log: Log): Life {
+  #started(host: Host, services: Services, log: Log): void {
     const { replica } = services.cluster;
     const level = supportedLevelOf(host.release);
     const previousLevel = this.#startedWith.get(host.replicaId) ?? level;
@@ -111,48 +103,51 @@ export class MixedFleet extends Fleet {
     if (level !== previousLevel && host.clusterId !== "") {
       this.count(level < previousLevel ? "rollbacks" : "upgrades");
     }
-    if (isOlder(host.release)) imitateOlderRelease(services);
-    const requests = new Set<OpenRequest>();
-    const life = { lastIndexAtStart: replica.status.lastIndex, requests, hasMark: false };
-    this.#lives.set(services, life);
-    this.#watchRequests(replica, requests);
-    this.#watchRises(host, replica, log, requests);
-    return life;
+    if (isOldest(host.release)) keepOldLevel(replica);
+    this.#lives.add(services);
+    this.#watchEntries(host, replica, log, this.#watchFinalizes(replica));
   }
 
-  /** Background tasks raise the level too, so the clients do not know all requests. */
-  #watchRequests({ appends, levels }: Replica, requests: Set<OpenRequest>): void {
-    const track = <T>(finalizedLevel: number, call: () => Promise<T>): Promise<T> => {
-      const atMs = this.world.nowMs;
-      const [oldest] = requests;
-      const request = { atMs, sharedSinceMs: oldest?.atMs ?? atMs, finalizedLevel };
-      requests.add(request);
-      const result = call();
-      const close = (): void => void requests.delete(request);
-      result.then(close, close);
-      return result;
-    };
-    const propose = appends.propose.bind(appends);
-    appends.propose = (...call) => track(0, () => propose(...call));
+  #watchFinalizes({ levels }: Replica): ReadonlySet<OpenFinalize> {
+    const open = new Set<OpenFinalize>();
     const finalize = levels.finalize.bind(levels);
-    levels.finalize = (options) =>
-      track(options.isDryRun ? 0 : (options.levelMax ?? Infinity), () => finalize(options));
+    levels.finalize = async (options) => {
+      const { isDryRun, levelMax = Infinity } = options;
+      const request = { atMs: this.world.nowMs, levelMax };
+      if (!isDryRun) open.add(request);
+      return finalize(options).finally(() => open.delete(request));
+    };
+    return open;
   }
 
   /** A rise counts when the leader appends it, because even an uncommitted entry locks an older release out. */
-  #watchRises(host: Host, replica: Replica, log: Log, requests: Set<OpenRequest>): void {
-    const append = log.append.bind(log);
-    log.append = (entry) => {
-      if (entry.type === ENTRY_TYPE.featureLevel && replica.status.role === "leader") {
+  #watchEntries(host: Host, replica: Replica, log: Log, open: ReadonlySet<OpenFinalize>): void {
+    let firstTerm: number | undefined;
+    const check = ({ index, type, term, payload }: Entry): void => {
+      if (index === 1) firstTerm = term;
+      const { featureLevel, configuration } = log.control;
+      if (type === ENTRY_TYPE.featureLevel) {
         this.rises.ran(host.replicaId, allowedLevelOf(host.release));
         this.rises.rose({
           leader: host,
-          level: getU32(entry.payload, 0),
-          members: membersOf(log.control.configuration),
-          hasMark: log.creationLevel > 0,
-          requests: [...requests],
+          isFirstLeader: term === firstTerm,
+          previousLevel: featureLevel,
+          level: getU32(payload, 0),
+          members: membersOf(configuration),
+          finalizes: [...open],
         });
+      } else if (
+        featureLevel < BASE_LEVEL &&
+        !isOldest(host.release) &&
+        !RAFT_TYPES.includes(type)
+      ) {
+        this.report("N4", `${host.name} appends an entry of type ${type} at level ${featureLevel}`);
       }
+    };
+    const append = log.append.bind(log);
+    log.append = (entry) => {
+      const { role, term } = replica.status;
+      if (role === "leader" && entry.term === term) check(entry);
       append(entry);
     };
   }
@@ -168,12 +163,14 @@ export class MixedFleet extends Fleet {
   }
 }
 
-/** Releases up to 0.8.0 know neither the confirmation nor the creation mark. */
-function imitateOlderRelease({ cluster: { links } }: Services): void {
-  links.calls.handle("confirmRise", () => {
-    throw new ProglogError("UNKNOWN_METHOD", "the method is not supported", { notAppended: true });
-  });
-  links.releases.creationLevelOf = () => 0;
+/** A leader of 0.9.0 raises the level only on first use, and the clients of this subject use only topics. */
+function keepOldLevel({ levels }: Replica): void {
+  const get = (): number | undefined => (levels.current < TOPICS_LEVEL ? TOPICS_LEVEL : undefined);
+  Object.defineProperty(levels, "due" satisfies keyof Replica["levels"], { get });
+}
+
+function isOldest(release: ReleaseOptions): boolean {
+  return supportedLevelOf(release) === BASE_LEVEL;
 }
 
 export function isOlder(release: ReleaseOptions): boolean {

@@ -1,13 +1,14 @@
-/** Which releases a cluster runs in its life. Consecutive seeds take turns. */
-export type History = "never-older" | "rolled-back" | "founded-older";
+/** Which releases the founders of a cluster run. Consecutive seeds take turns. */
+export type History = "founded-current" | "founded-mixed" | "founded-oldest";
 
-const HISTORIES: readonly History[] = ["never-older", "rolled-back", "founded-older"];
+const HISTORIES: readonly History[] = ["founded-current", "founded-mixed", "founded-oldest"];
+const FINALIZE_EVENTS = ["rollbacks", "rejections.missingServer", "finalizes"];
 
-/** The required events that only some histories can have. */
+/** The required events of each history. A cluster that begins at the highest level has nothing to finalize. */
 export const EVENTS_OF_HISTORY: Readonly<Record<History, readonly string[]>> = {
-  "never-older": ["risesWithoutFinalize"],
-  "rolled-back": ["rollbacks", "clearedMarks", "rejections.notFinalized", "finalizes"],
-  "founded-older": ["upgrades", "rollbacks", "rejections.notFinalized", "finalizes"],
+  "founded-current": [],
+  "founded-mixed": FINALIZE_EVENTS,
+  "founded-oldest": [...FINALIZE_EVENTS, "upgrades", "risesFromOldLevel"],
 };
 
 export function historyOf(seed: number): History {

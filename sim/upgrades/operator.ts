@@ -1,9 +1,8 @@
 import type { ReleaseOptions } from "../../src/agent/cluster/releases.ts";
-import { below, chance, FEATURE_LEVEL_MAX, type Random } from "../../src/base/index.ts";
+import { BASE_LEVEL, below, chance, FEATURE_LEVEL_MAX, type Random } from "../../src/base/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import type { Host } from "../cluster/host.ts";
 import type { Clients, Outcome } from "../harness/index.ts";
-import { CONFIRMED_LEVEL_MIN, FINALIZED_LEVEL_MIN } from "./checker.ts";
 import { isOlder, type MixedFleet } from "./fleet.ts";
 import type { History } from "./history.ts";
 
@@ -14,16 +13,16 @@ const DOWN_MS_MAX = 3_000;
 const HANG_CHANCE = 0.25;
 /** Longer than the leader waits for a confirmation. */
 const HANG_MS = 4_000;
-/** The highest level of release 0.4.0. */
-const OLDEST_LEVEL = 5;
+/** A cluster is founded by at least this many servers. */
+const FOUNDERS_MIN = 3;
+const OLDEST_RELEASE: ReleaseOptions = { supportedLevel: BASE_LEVEL };
 /** Every fifth request goes to a random server, which may be a deposed leader. */
 const LEADER_CHANCE = 0.8;
 
-/** Upgrades servers, rolls them back, and asks for rises, preferably while a server is away. */
+/** Upgrades servers, rolls them back, and finalizes, preferably while a server is away. */
 export class Operator {
   readonly #fleet: MixedFleet;
   readonly #clients: Clients<Host>;
-  readonly #history: History;
   readonly #random: Random;
   /** From 0 to 1: how much of the storm has passed. */
   #progress: () => number = () => 0;
@@ -32,12 +31,15 @@ export class Operator {
   constructor(fleet: MixedFleet, clients: Clients<Host>, history: History) {
     this.#fleet = fleet;
     this.#clients = clients;
-    this.#history = history;
     this.#random = fleet.world.random("operator");
-    if (history !== "founded-older") return;
-    const olderChance = chance(this.#random, 0.5) ? 1 : 0.3;
     for (const [at, host] of fleet.machines.entries()) {
-      if (at === 0 || chance(this.#random, olderChance)) fleet.install(host, this.#olderRelease());
+      if (history === "founded-oldest") {
+        fleet.install(host, OLDEST_RELEASE);
+      } else if (history === "founded-mixed" && at <= fleet.machines.length - FOUNDERS_MIN) {
+        const level = BASE_LEVEL + below(this.#random, 2);
+        const isHeld = chance(this.#random, 0.5);
+        fleet.install(host, isHeld ? { heldLevel: level } : { supportedLevel: level });
+      }
     }
   }
 
@@ -56,23 +58,26 @@ export class Operator {
     };
   }
 
-  /** The highest level in any running server's log. */
+  /** The highest level in any running server's log, but at least the base level. */
   get #level(): number {
-    return Math.max(0, ...this.#fleet.machines.map(({ log }) => log?.control.featureLevel ?? 0));
+    return Math.max(
+      BASE_LEVEL,
+      ...this.#fleet.machines.map(({ log }) => log?.control.featureLevel ?? 0),
+    );
   }
 
   /** A log has only a few rises, so the requests spread them over the storm. */
   get #goal(): number {
-    return Math.min(this.#levelMax, 1 + Math.floor(this.#progress() * (FEATURE_LEVEL_MAX + 2)));
+    const rises = Math.ceil(this.#progress() * (FEATURE_LEVEL_MAX - BASE_LEVEL));
+    return Math.min(this.#levelMax, BASE_LEVEL + rises);
   }
 
   /** The last level would end all rollbacks, so it waits for the first one. */
   get #levelMax(): number {
-    const isEarly = this.#history !== "never-older" && !("rollbacks" in this.#fleet.counts);
-    return isEarly ? FINALIZED_LEVEL_MIN - 1 : FEATURE_LEVEL_MAX;
+    return FEATURE_LEVEL_MAX - ("rollbacks" in this.#fleet.counts ? 0 : 1);
   }
 
-  /** Restarts a server with another release, and asks for a rise while it hangs or is down. */
+  /** Restarts a server with another release, and finalizes while it hangs or is down. */
   #reinstall(host: Host): void {
     const fleet = this.#fleet;
     const downMs = 100 + below(this.#random, DOWN_MS_MAX);
@@ -87,18 +92,14 @@ export class Operator {
       fleet.takeDown(host, downMs);
     }
     this.#clients.later(downMs / 2, () => {
-      const next = this.#level + 1;
-      const level = fleet.rises.hadOlderMember ? next : Math.max(next, CONFIRMED_LEVEL_MIN);
-      if (level > this.#levelMax) return;
-      if (chance(this.#random, 0.5)) this.#finalize(level, false);
-      else this.#use(level);
+      const level = this.#level + 1;
+      if (level <= this.#levelMax) this.#finalize(level, false);
     });
   }
 
   /** Single restarts would rarely leave all servers on this release at the same time. */
   #upgradeAll(): void {
     const fleet = this.#fleet;
-    if (this.#history === "founded-older" && !fleet.rises.hadOlderMember) return;
     for (const host of fleet.machines) {
       if (Object.keys(host.release).length === 0) continue;
       this.#clients.later(DOWN_MS_MAX, () => {
@@ -111,75 +112,47 @@ export class Operator {
   #drawRelease(): ReleaseOptions {
     const draw = below(this.#random, 10);
     if (draw === 0) return { heldLevel: Math.min(this.#level, FEATURE_LEVEL_MAX - 1) };
-    return draw < 5 && this.#history !== "never-older" ? this.#olderRelease() : {};
+    return draw < 5 ? this.#olderRelease() : {};
   }
 
   /** Usually the release can open the log as it is now, but an operator can also go back too far. */
   #olderRelease(): ReleaseOptions {
-    const oldest = Math.max(OLDEST_LEVEL, this.#level - (chance(this.#random, 0.1) ? 1 : 0));
+    const oldest = Math.max(BASE_LEVEL, this.#level - (chance(this.#random, 0.1) ? 1 : 0));
     const newest = FEATURE_LEVEL_MAX - 1;
     return { supportedLevel: chance(this.#random, 0.5) ? newest : Math.min(oldest, newest) };
   }
 
   #request(): void {
     const draw = below(this.#random, 10);
-    if (draw < 4) this.#use(Math.min(this.#level + 1, this.#goal));
-    else if (draw < 6) this.#finalize(this.#goal, false);
-    else if (draw < 7) this.#finalize(FEATURE_LEVEL_MAX, true);
-    else if (draw < 8) this.#createTopic();
-    else if (this.#fleet.rises.hadOlderMember) this.#use(FINALIZED_LEVEL_MIN);
+    if (draw < 6) this.#finalize(this.#goal, false);
+    else if (draw < 8) this.#finalize(FEATURE_LEVEL_MAX, true);
+    else this.#createTopic();
   }
 
-  /** Raises the level as a client's call or a background task does. */
-  #use(level: number): void {
-    const isOptional = chance(this.#random, 0.3);
-    this.#ask(({ levels }) => (isOptional ? levels.raise(level) : levels.require(level)));
-  }
-
-  /** A cluster that never had an older member must reach the last level without a finalize. */
-  #finalize(level: number, isDryRun: boolean): void {
-    const isCapped = this.#history === "never-older" && !isDryRun;
-    const levelMax = isCapped ? Math.min(level, FINALIZED_LEVEL_MIN - 1) : level;
+  #finalize(levelMax: number, isDryRun: boolean): void {
     this.#ask(async ({ levels, isLeading }, { release }) => {
       if (isLeading && !isOlder(release)) await levels.finalize({ isDryRun, levelMax });
     });
   }
 
-  /** The first topic needs level 1, and a backlog limit needs level 8. */
   #createTopic(): void {
-    const name = `t${++this.#topics}`;
-    if (chance(this.#random, 0.5)) {
-      const to = { topic: name, partition: 0, create: true };
-      this.#ask((_, { served }) => served?.append({ value: Buffer.from(name) }, { to }));
-      return;
-    }
-    const isLimited = this.#goal >= CONFIRMED_LEVEL_MIN;
-    const settings = isLimited ? { "backlog.bytes.max": "1000000000" } : {};
-    this.#ask(({ appends }) =>
-      appends.changeTopic({ kind: "create", name, partitions: 1, settings }),
-    );
+    const topic = `t${++this.#topics}`;
+    const to = { topic, partition: 0, create: true };
+    this.#ask((_, { served }) => served?.append({ value: Buffer.from(topic) }, { to }));
   }
 
   #ask(request: (replica: Replica, host: Host) => Promise<unknown> | undefined): void {
     this.#clients.ask(
       async (_, host) => request(host.replica as Replica, host),
-      (outcome) => countRejection(this.#fleet, outcome),
+      (outcome) => {
+        if (lacksServer(outcome)) this.#fleet.count("rejections.missingServer");
+      },
       LEADER_CHANCE,
     );
   }
 }
 
-/** These errors have the same code, so only their advice tells them apart. */
-const REJECTIONS: Readonly<Record<string, string>> = {
-  missingServer: "there is no response from",
-  notFinalized: "proglog cluster finalize",
-  olderServer: "upgrade all servers first",
-  heldLevel: "--feature-level-max",
-};
-
-export function countRejection(fleet: MixedFleet, outcome: Outcome<unknown>): void {
-  if ("value" in outcome || outcome.failed === "timeout") return;
-  for (const [reason, text] of Object.entries(REJECTIONS)) {
-    if (outcome.failed.message.includes(text)) fleet.count(`rejections.${reason}`);
-  }
+function lacksServer(outcome: Outcome<unknown>): boolean {
+  if ("value" in outcome || outcome.failed === "timeout") return false;
+  return outcome.failed.message.includes("there is no response from");
 }
