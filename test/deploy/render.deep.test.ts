@@ -46,9 +46,9 @@ describe("the chart, rendered", needsHelm, () => {
     };
     assert.match(
       await notes(),
-      /helm rollback.*unless config\.feature-level-max is set.*proglog backup.*proglog cluster finalize --yes/s,
+      /helm rollback works until you finalize.*proglog backup.*proglog cluster finalize --yes/s,
     );
-    assert.match(await notes("--set", "config.feature-level-max=0"), /caps the feature level at 0/);
+    assert.match(await notes("--set", "config.feature-level-max=9"), /caps the feature level at 9/);
   });
 
   test("the compiler knows every field of every object, and rejects a misspelled one", async () => {

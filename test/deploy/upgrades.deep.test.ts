@@ -39,8 +39,6 @@ const OVERRIDE = "skipClusterGuardsAtRevision=1";
 interface Running {
   /** An earlier upgrade has not replaced all pods. */
   readonly isUnfinished?: boolean;
-  /** Installed by a chart up to 0.4.0, which wrote no checksum. */
-  readonly isReleased?: boolean;
   /** After `kubectl delete statefulset --cascade=orphan`. */
   readonly isOrphaned?: boolean;
   /** After `kubectl scale --replicas=0`. */
@@ -54,14 +52,13 @@ async function upgrade(
   t: TestContext,
   states: Pods,
   set: string,
-  { isUnfinished = false, isReleased = false, isOrphaned = false, isStopped = false }: Running = {},
+  { isUnfinished = false, isOrphaned = false, isStopped = false }: Running = {},
 ): Promise<HelmResult> {
   const same = `replicas=${states.length},cluster.bootstrapExpect=3`;
   const objects = installed.get(states.length) ?? render({ values: "default", set: [same] });
   installed.set(states.length, objects);
   const old = structuredClone((await objects).find(({ kind }) => kind === "StatefulSet"));
   assert.ok(old !== undefined);
-  if (isReleased) delete old.metadata.annotations?.["proglog.dev/pod-checksum"];
   if (isStopped) Object.assign(old, { spec: { ...(old as { spec?: object }).spec, replicas: 0 } });
   const status = { currentRevision: "a", updateRevision: isUnfinished ? "b" : "a" };
   const pods = states.flatMap((state, at) => {
@@ -144,7 +141,6 @@ describe("an upgrade", needsHelm, () => {
     await refuses(upgrade(t, ["ready", "ready", "crashed"], RESTART), /Not ready: proglog-2\. /);
     const down: Pods = ["ready", "crashed", "ready"];
     await refuses(upgrade(t, down, RESTART, { isUnfinished: true }), /Not ready: proglog-1\. /);
-    await refuses(upgrade(t, down, "replicas=3", { isReleased: true }), /Not ready: proglog-1\. /);
   });
 
   test("is guarded also after the StatefulSet was deleted or scaled to 0", async (t) => {

@@ -27,7 +27,7 @@ const BROKEN: readonly (readonly [from: string, to: string, message: RegExp])[] 
 const CHANGES: readonly (readonly [set: string, isAllowed: boolean])[] = [
   ["config.log-level=debug", true],
   ["replicas=5,cluster.bootstrapExpect=3", true],
-  ["image.tag=0.2.0", true],
+  ["image.tag=other", true],
   ["resources.limits.memory=2Gi", true],
   ["minReadySeconds=10", true],
   ["persistence.size=20Gi", false],
