@@ -7,7 +7,6 @@ import { homedir } from "node:os";
 import { describe, test } from "node:test";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
 import { useSteadyTime } from "../clients/node/testing/steady-time.ts";
-import { FakeLogServer } from "../clients/node/testing/fake-log-server.ts";
 
 describe("the command line", () => {
   test("prints the version and the help on standard output", async () => {
@@ -79,10 +78,10 @@ describe("the command line", () => {
     const secret = "c2VjcmV0LXNlY3JldC0hIQ==";
     const misspelt = await runCli(["agent", `--gosip-key=${secret}`]);
     assert.match(misspelt.stderr, /^proglog: unknown option '--gosip-key'\n/);
-    const address = await runCli(["servers", "--address", "a b\nproglog: done\n"]);
+    const address = await runCli(["servers", "--address", "a b\nproglog: done"]);
     assert.match(
       address.stderr,
-      /^proglog: .*"a b\\nproglog: done" is not a valid host:port.*\n\(--help/,
+      /^proglog: .*"a b\\nproglog: done" contains an invisible character.*\n\(--help/,
     );
     const command = await runCli(["\u001b[2J"]);
     assert.match(command.stderr, /^proglog: unknown command '\\u001b\[2J'/);
@@ -140,13 +139,13 @@ describe("produce and consume", () => {
   test("keep the bytes of each line, and its key, headers, time and offset", async (t) => {
     const { rpcAddress } = await startServer(t);
     const env = { PROGLOG_ADDRESS: rpcAddress };
-    const input = Buffer.from("one\n\nthr\xffee\r\nlast", "latin1");
-    const produced = await runCli(["produce", "--key", "k", "--header", "h=1=2"], { env, input });
+    const input = ["one", "", "thr\xffee\r", "last"]
+      .map((value) => Buffer.from(value, "latin1").toString("base64"))
+      .join("\n");
+    const args = ["produce", "--format", "base64", "--key", "k", "--header", "h=1=2"];
+    const produced = await runCli(args, { env, input });
     assert.deepEqual([produced.code, produced.stdout], [0, ""]);
-    assert.match(
-      produced.stderr,
-      /^proglog: line 3 is not UTF-8 text; .*\nproglog: 4 records appended, offsets 0 to 3\n$/,
-    );
+    assert.match(produced.stderr, /^proglog: 4 records appended, offsets 0 to 3\n$/);
     const all = await runCli(["consume", "--json"], { env });
     const lines = all.stdout.trimEnd().split("\n");
     const records = lines.map((line) => JSON.parse(line) as Record<string, unknown>);
@@ -168,7 +167,7 @@ describe("produce and consume", () => {
       runCli(["consume", "--from", "1", "--limit", "2", "--format", "value"], { env }),
       runCli(["consume", "--from", since], { env }),
       runCli(["consume", "--from", "2", "--limit", "1", "--format", "base64"], { env }),
-      runCli(["produce", "--format", "ndjson", "--json"], { env, input: all.stdout }),
+      runCli(["produce", "--format", "json", "--json"], { env, input: all.stdout }),
     ]);
     assert.deepEqual(part.stdout, "\nthr\ufffdee\r\n");
     assert.deepEqual(later, { code: 0, stdout: "", stderr: "" });
@@ -185,34 +184,33 @@ describe("produce and consume", () => {
     assert.match(inWords.stderr, /outside of the log: 99; the log has offsets 0 to 7\n$/);
   });
 
-  test("give the same records for every encoding and line ending of the input", async (t) => {
+  test("accept a byte-order mark and CRLF in the input, and reject UTF-16", async (t) => {
     const { rpcAddress } = await startServer(t);
     const env = { PROGLOG_ADDRESS: rpcAddress };
     const text = "Zoë\r\npear\r\n";
     const json = '{"value":"Zoë"}\r\n\r\n{"value":"pear"}\r\n  \r\n';
     const base64 = "Wm/Dqw==\r\ncGVhcg==\r\n";
     for (const [format, content] of [
-      ["lines", text],
-      ["ndjson", json],
+      ["value", text],
+      ["json", json],
       ["base64", base64],
     ] as const) {
-      const inputs = [
-        content.replaceAll("\r", ""),
-        content,
-        `\ufeff${content}`,
-        Buffer.from(`\ufeff${content}`, "utf16le"),
-        Buffer.from(`\ufeff${content}`, "utf16le").swap16(),
-      ];
+      const inputs = [content.replaceAll("\r", ""), content, `\ufeff${content}`];
       for (const input of inputs) {
         const { code, stderr } = await runCli(["produce", "--format", format], { env, input });
         assert.equal(code, 0, stderr);
         assert.match(stderr, /^proglog: 2 records appended/);
       }
+      // Windows PowerShell redirects output to files in this encoding.
+      const input = Buffer.from(`\ufeff${content}`, "utf16le");
+      const { code, stderr } = await runCli(["produce", "--format", format], { env, input });
+      assert.notEqual(code, 0);
+      assert.match(stderr, /line 1 of standard input is not UTF-8 text: .* --format base64/);
     }
-    assert.equal((await runCli(["consume"], { env })).stdout, "Zoë\npear\n".repeat(15));
+    assert.equal((await runCli(["consume"], { env })).stdout, "Zoë\npear\n".repeat(9));
   });
 
-  test("--key and --header apply to ndjson records without their own", async (t) => {
+  test("--key and --header apply to JSON records without their own", async (t) => {
     const { rpcAddress } = await startServer(t);
     const env = { PROGLOG_ADDRESS: rpcAddress };
     const input = [
@@ -220,7 +218,7 @@ describe("produce and consume", () => {
       '{"value":"b","key":"own"}',
       '{"value":"c","key":null,"headers":[{"key":"h","value":"own"},{"key":"x","value":"y"}]}',
     ].join("\n");
-    const args = ["produce", "--format", "ndjson", "--key", "k", "--header", "h=1"];
+    const args = ["produce", "--format", "json", "--key", "k", "--header", "h=1"];
     assert.equal((await runCli(args, { env, input })).code, 0);
     const { stdout } = await runCli(["consume", "--json"], { env });
     const h = { key: "h", value: "1" };
@@ -264,19 +262,25 @@ describe("produce and consume", () => {
     );
   });
 
-  test("consume prints all records even if the server is behind, unless --stale is set", async () => {
-    await using server = await FakeLogServer.start();
-    server.add("0", "1", "2");
-    server.nextTold = 1;
-    const args = ["consume", "--address", server.address];
-    assert.equal((await runCli(args)).stdout, "0\n1\n2\n");
+  test("consume prints all records even if the server is behind, unless --stale is set", async (t) => {
+    const { rpcAddress, commitLog, replica } = await startServer(t);
+    for (const value of ["0", "1", "2"]) await commitLog.append({ value: Buffer.from(value) }, {});
+    // Like a follower that learns of the last records only by asking the leader.
+    const records = replica.partitions.default;
+    Object.defineProperty(records, "highWatermark", { value: 1, configurable: true });
+    replica.readBarrier = () => {
+      Reflect.deleteProperty(records, "highWatermark");
+      return Promise.resolve();
+    };
+    const args = ["consume", "--address", rpcAddress];
     assert.equal((await runCli([...args, "--stale"])).stdout, "0\n");
+    assert.equal((await runCli(args)).stdout, "0\n1\n2\n");
   });
 
   test("an invalid line is an error with its number, after the lines before it were appended", async (t) => {
     const { rpcAddress, commitLog } = await startServer(t);
     const input = '{"value":"good"}\n{"value":7}\n{"value":"never read"}\n';
-    const args = ["produce", "--format", "ndjson", "--address", rpcAddress];
+    const args = ["produce", "--format", "json", "--address", rpcAddress];
     const { code, stderr } = await runCli(args, { input });
     assert.equal(code, 1);
     assert.match(stderr, /1 record appended.*\n.*line 2: "value" must be a string or null/);
@@ -335,16 +339,24 @@ describe("produce and consume", () => {
   });
 });
 
-test("client settings may have quotes and spaces, and errors never quote a private key", async (t) => {
+test("client settings with quotes or spaces are errors, which never quote a secret", async (t) => {
   const { rpcAddress } = await startServer(t);
-  for (const typed of [`"${rpcAddress}"\r`, `'${rpcAddress}'`, ` ${rpcAddress} `]) {
-    const env = {
-      PROGLOG_ADDRESS: typed,
-      PROGLOG_TLS_CA_FILE: "\r",
-      PROGLOG_TLS_SERVER_NAME: '""',
-    };
-    assert.equal((await runCli(["servers"], { env })).code, 0, typed);
-    assert.equal((await runCli(["servers", "--address", typed])).code, 0, typed);
+  for (const typed of [`${rpcAddress}\r`, `'${rpcAddress}'`, ` ${rpcAddress} `]) {
+    for (const { code, stderr } of [
+      await runCli(["servers"], { env: { PROGLOG_ADDRESS: typed } }),
+      await runCli(["servers", "--address", typed]),
+    ]) {
+      assert.notEqual(code, 0);
+      assert.ok(stderr.includes(`${JSON.stringify(typed)} has quotes or white space`), stderr);
+    }
+  }
+  for (const [command, name, problem] of [
+    [["servers", "--address", rpcAddress], "PROGLOG_TOKEN", /without "Bearer" or quotes/],
+    [["members", "--serf-rpc-addr", rpcAddress], "PROGLOG_SERF_RPC_AUTH", /the value has quotes/],
+  ] as const) {
+    const { stderr } = await runCli(command, { env: { [name]: "'hunter2'" } });
+    assert.match(stderr, problem);
+    assert.doesNotMatch(stderr, /hunter2/);
   }
   const key = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA";
   const flag = await runCli(["servers", "--tls-key-file", key]);
@@ -356,7 +368,7 @@ test("client settings may have quotes and spaces, and errors never quote a priva
     const message = `proglog: ${name}: the value looks like the contents of a PEM file: pass the file's path instead\n`;
     assert.deepEqual([code, stderr], [78, message]);
   }
-  const home = await runCli(["servers"], { env: { PROGLOG_TLS_CA_FILE: '"~/no such file"' } });
+  const home = await runCli(["servers"], { env: { PROGLOG_TLS_CA_FILE: "~/no such file" } });
   assert.ok(home.stderr.includes(`${homedir()}/no such file`), home.stderr);
 });
 

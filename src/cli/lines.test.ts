@@ -1,53 +1,49 @@
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
-import { readLines, readTextLines } from "./lines.ts";
+import { readLines } from "./lines.ts";
 
-async function linesOf(chunks: readonly string[], lineBytesMax = 100): Promise<string[]> {
+async function linesOf(
+  chunks: readonly (string | Buffer)[],
+  lineBytesMax = 100,
+): Promise<string[]> {
   const lines: string[] = [];
-  const stream = Readable.from(chunks.map((chunk) => Buffer.from(chunk, "latin1")));
-  for await (const line of readLines(stream, lineBytesMax)) {
-    lines.push(Buffer.from(line).toString("latin1"));
+  const stream = Readable.from(chunks.map((chunk) => Buffer.from(chunk)));
+  for await (const line of readLines(stream, "a.txt", lineBytesMax)) {
+    lines.push(Buffer.from(line).toString());
   }
   return lines;
 }
 
-test("lines do not depend on the sizes of the chunks", async () => {
-  const text = "one\n\n\xff\xfe two\r\nlast";
-  const wanted = ["one", "", "\xff\xfe two\r", "last"];
-  for (let size = 1; size <= text.length; size++) {
-    const chunks: string[] = [];
-    for (let at = 0; at < text.length; at += size) chunks.push(text.slice(at, at + size));
+test("lines have no byte-order mark or line ending, whatever the sizes of the chunks", async () => {
+  const bytes = Buffer.from("\ufeffone\n\nZoë 漢\r\n\r\na\rb\r\r\n\ufefflast");
+  const wanted = ["one", "", "Zoë 漢", "", "a\rb\r", "\ufefflast"];
+  for (let size = 1; size <= bytes.length; size++) {
+    const chunks: Buffer[] = [];
+    for (let at = 0; at < bytes.length; at += size) chunks.push(bytes.subarray(at, at + size));
     assert.deepEqual(await linesOf(chunks), wanted, `chunks of ${size}`);
   }
 });
 
-test("carriage returns are removed if the first line ends with one", async () => {
-  const read = async (bytes: Buffer): Promise<string[]> => {
-    const lines: string[] = [];
-    for await (const line of readTextLines(Readable.from([bytes]), "the input", 100)) {
-      lines.push(Buffer.from(line).toString("latin1"));
-    }
-    return lines;
-  };
-  for (const [text, lines] of [
-    ["a\r\n\r\nb\r\n", ["a", "", "b"]],
-    ["a\r\nb\r\r\nc\r", ["a", "b\r", "c"]],
-    ["\r\na\nb\r\n", ["", "a", "b"]],
-    ["a\nb\r\n", ["a", "b\r"]],
-    ["\xe9\n\0\n", ["\xe9", "\0"]],
+test("a line that is not UTF-8 text is an error that names the input and the line", async () => {
+  for (const [bytes, line] of [
+    [Buffer.from("a\nZoë\n", "latin1"), 2],
+    [Buffer.from("a\n漢").subarray(0, -1), 2],
+    [Buffer.from("\ufeffa\r\nb\r\n", "utf16le"), 1],
+    [Buffer.from("a\r\nb\r\n", "utf16le"), 1],
   ] as const) {
-    assert.deepEqual(await read(Buffer.from(text, "latin1")), lines, JSON.stringify(text));
+    await assert.rejects(linesOf([bytes]), {
+      code: "INVALID_ARGUMENT",
+      message: `line ${line} of a.txt is not UTF-8 text: convert the input to UTF-8`,
+    });
   }
-  const saved = Buffer.from("\ufeffa\r\nb\r\n", "utf16le");
-  assert.deepEqual(await read(saved), ["a", "b"]);
-  await assert.rejects(read(saved.subarray(2)), /^ProglogError: the input is UTF-16 without/);
 });
 
 test("a newline at the end does not begin another line", async () => {
   assert.deepEqual(await linesOf(["a\n"]), ["a"]);
   assert.deepEqual(await linesOf(["\n"]), [""]);
   assert.deepEqual(await linesOf([]), []);
+  assert.deepEqual(await linesOf(["\ufeff"]), []);
 });
 
 test("a line beyond the limit is an error before its end has arrived", async () => {
@@ -66,5 +62,5 @@ test("chunks are copied, so their buffers can be reused", async () => {
       yield await Promise.resolve(only);
     }
   }
-  for await (const line of readLines(chunks(), 100)) assert.equal(String(line), "abc");
+  for await (const line of readLines(chunks(), "a.txt", 100)) assert.equal(String(line), "abc");
 });

@@ -104,7 +104,7 @@ test("a guessed command or flag gets the one that exists", async () => {
     "produce orders --message a": /use --value/,
     "topic list --host a": /use --address/,
     "topic lst": /Did you mean list/,
-    "dev --data-dir\u00a0a": /argument contains a no-break space \(U\+00A0\)/,
+    "dev --data-dir\u00a0a": /unknown option '--data-dir\\u00a0a'/,
   };
   for (const [line, hint] of Object.entries(guesses)) assert.match(await errorOf(line), hint);
   assert.doesNotMatch(await errorOf("schema delete a"), /topic delete/);

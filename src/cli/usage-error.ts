@@ -1,8 +1,8 @@
 /** Formats Commander's errors about the command line, and adds hints for new users and users of Kafka's tools. */
 import type { Command } from "commander";
 import {
+  escapeInvisible,
   findKafkaSetting,
-  invisibleProblem,
   printable,
   serverSettingHint,
   withoutTokens,
@@ -44,20 +44,13 @@ export function usageError(
   const hints = wordHints(program, args);
   const lines = [sentence];
   const advice =
-    invisibleHint(sentence) ??
     agentHint ??
     earlyOptionHint(program, args) ??
     argumentAdvice(sentence, program) ??
     (hints.has(unknown) ? undefined : suggestion);
   if (advice !== undefined) lines.push(advice);
   for (const [word, hint] of hints) lines.push(`(${word}: ${hint})`);
-  return lines.map((line) => `${printable(withoutTokens(line))}\n`).join("");
-}
-
-/** Command lines that are copied from a web page or a chat can contain no-break spaces. */
-function invisibleHint(sentence: string): string | undefined {
-  const problem = invisibleProblem(sentence);
-  return problem && `(The argument ${problem})`;
+  return lines.map((line) => `${escapeInvisible(printable(withoutTokens(line)))}\n`).join("");
 }
 
 /** Other tools accept connection options before the command. */

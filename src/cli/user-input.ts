@@ -1,28 +1,35 @@
-/** Parses user input in flags, arguments and environment variables: removes quotes and spaces, and expands `~`. */
+/** Checks paths and environment variables that users type. */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { asMeant, misconfigured, pathAsMeant, ProglogError } from "#base";
+import { checkTyped, expandPath, misconfigured, ProglogError } from "#base";
 import type { Host } from "./host.ts";
 
-/** Parses a path. Throws `CONFIGURATION` with the flag or variable `name` if the text cannot be a path. */
+/** Expands `~` in a path. Throws `CONFIGURATION` with the flag or variable `name` if the text cannot be a path. */
 export function typedPath(text: string, name = "the path"): string {
-  try {
-    return pathAsMeant(text, { home: homedir, exists: existsSync });
-  } catch (cause) {
-    throw misconfigured(`${name}: ${ProglogError.from(cause).message}`);
-  }
+  return named(name, () => expandPath(text, { home: homedir, exists: existsSync }));
 }
 
 /**
  * The value of an environment variable. An empty value counts as unset, because Compose files and charts leave unused
- * variables empty.
+ * variables empty. Throws `CONFIGURATION` for a value that `checkTyped` rejects.
  */
-export function variable(env: Host["env"], name: string): string | undefined {
-  const value = asMeant(env[name] ?? "");
-  return value === "" ? undefined : value;
+export function variable(
+  env: Host["env"],
+  name: string,
+  { isSecret = false }: { readonly isSecret?: boolean } = {},
+): string | undefined {
+  return named(name, () => checkTyped(env[name] ?? "", { isSecret })) || undefined;
 }
 
 /** Reads a file path from the environment variable `name`. Returns undefined if the variable is unset or empty. */
 export function pathVariable(env: Host["env"], name: string): string | undefined {
-  return variable(env, name) === undefined ? undefined : typedPath(env[name] ?? "", name);
+  return typedPath(env[name] ?? "", name) || undefined;
+}
+
+function named(name: string, read: () => string): string {
+  try {
+    return read();
+  } catch (cause) {
+    throw misconfigured(`${name}: ${ProglogError.from(cause).message}`);
+  }
 }

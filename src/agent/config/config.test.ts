@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
+import fs from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { homedir, tmpdir } from "node:os";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { hearing } from "../../../test/support/heard.ts";
+import { failCalls } from "../../../test/support/file-errors.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { ProglogError } from "#base";
 import { completeConfig, loadConfig } from "./config.ts";
 import type { ConfigSources } from "./config.ts";
-import { warnOfLegacyDataDir } from "./default-data-dir.ts";
 import { defaultNodeName, keyOf, labelOf, SETTINGS, variableOf } from "./settings.ts";
 import type { AgentConfig } from "./settings.ts";
 
@@ -90,7 +90,7 @@ test("a file can be YAML or JSON, be empty, and be named by PROGLOG_CONFIG_FILE"
   assert.ok(message.includes(missing) && message.includes("ENOENT"), message);
 });
 
-test("a file can be UTF-8 or UTF-16 with any line endings; other encodings are errors that name the cause", async () => {
+test("a file can have a byte-order mark and CRLF, but must be UTF-8", async () => {
   const yaml = "node-name: b\r\n\r\ncluster-name: c\r\n";
   const json = '{\r\n"node-name": "b", "cluster-name": "c"}';
   for (const [name, text] of [
@@ -98,53 +98,65 @@ test("a file can be UTF-8 or UTF-16 with any line endings; other encodings are e
     ["c.json", json],
     ["C.JSON", json],
   ] as const) {
-    const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
-    for (const content of [text, `\ufeff${text}`, utf16, Buffer.from(utf16).swap16()]) {
+    for (const content of [text, `\ufeff${text}`]) {
       const { nodeName, clusterName } = await loadWithFile(name, content);
       assert.deepEqual([nodeName, clusterName], ["b", "c"]);
     }
-    assert.match(
-      await refusal(loadWithFile(name, utf16.subarray(2))),
-      /UTF-16 without a byte-order/,
-    );
+    const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
+    assert.match(await refusal(loadWithFile(name, utf16)), /c\.\w+ is not UTF-8 text/i);
   }
-  const latin1 = Buffer.from("node-name: b\ndata-dir: ./donn\xe9es\n", "latin1");
-  assert.match(await refusal(loadWithFile("c.yaml", latin1)), /c\.yaml is not UTF-8 \(line 2\)/);
+});
+
+test("feature-level-max cannot be below the base level", async () => {
+  const levelOf = async (text: string) =>
+    (await loadConfig({ flags: { featureLevelMax: text } })).featureLevelMax;
+  assert.deepEqual([await levelOf("9"), await levelOf("1000")], [9, 1_000]);
+  assert.match(await refusal(levelOf("8")), /^--feature-level-max: "8" is not .* at least 9/);
+  assert.throws(() => completeConfig({ featureLevelMax: 0 }), { code: "CONFIGURATION" });
 });
 
 describe("typed values", () => {
-  test("lose quotes, spaces and carriage returns around them", async () => {
-    const env = {
-      PROGLOG_DATA_DIR: '"/srv/log"',
-      PROGLOG_RPC_PORT: "'8411'\r",
-      PROGLOG_NODE_NAME: "Log-B\r",
-      PROGLOG_HTTP_PORT: "\r",
-      PROGLOG_START_JOIN_ADDRS: '"a.example:1", "b.example:1"',
-      PROGLOG_GOSSIP_KEY: `"${Buffer.alloc(16).toString("base64")}"`,
-    };
-    const flags = { bindAddr: " LocalHost:8401 ", serverTlsCertFile: "~/c.pem" };
-    const content = "server-tls-key-file: '\"~/k.pem\"'\n";
-    const config = await loadWithFile("c.yaml", content, { env, flags });
-    assert.equal(config.dataDir, "/srv/log");
-    assert.deepEqual([config.rpcPort, config.httpPort, config.nodeName], [8411, 0, "log-b"]);
-    assert.deepEqual(config.startJoinAddrs, ["a.example:1", "b.example:1"]);
-    assert.equal(config.gossipKey.length, 1);
-    assert.equal(config.bindAddr, "LocalHost:8401");
-    assert.equal(config.serverTlsCertFile, `${homedir()}/c.pem`);
-    assert.equal(config.serverTlsKeyFile, `${homedir()}/k.pem`);
+  test("are rejected and shown if they have quotes or white space around them, or an invisible character", async () => {
+    for (const [variable, value, shown] of [
+      ["PROGLOG_DATA_DIR", "'/srv/log'", `"'/srv/log'"`],
+      ["PROGLOG_DATA_DIR", "/srv/log\u00a0# old", '"/srv/log\\u00a0# old"'],
+      ["PROGLOG_ACL_POLICY_FILE", "''", `"''"`],
+      ["PROGLOG_HTTP_PORT", "\r", '"\\r"'],
+      ["PROGLOG_RPC_PORT", "8400\u200b", '"8400\\u200b"'],
+      ["PROGLOG_JWT_AUDIENCE", "shop\r", '"shop\\r"'],
+      ["PROGLOG_START_JOIN_ADDRS", "a:1,b\u00ad:1", '"b\\u00ad:1"'],
+      ["PROGLOG_HTTP_ALLOW_HOST", "'a,b'", `"'a,b'"`],
+      ["PROGLOG_SERF_RPC_AUTH", "'secret'", "the value"],
+    ] as const) {
+      const message = await refusal(loadConfig({ env: { [variable]: value } }));
+      assert.ok(message.startsWith(`${variable}: ${shown} `), message);
+    }
   });
 
-  test("are kept, with a warning, if a directory of exactly this name exists", async (t) => {
+  test("may start with the home directory, and have white space around list items", async () => {
+    const env = {
+      PROGLOG_DATA_DIR: "~/log",
+      PROGLOG_START_JOIN_ADDRS: "a.example:1, b.example:1",
+      // A Kubernetes Secret that was created from a file ends with a newline.
+      PROGLOG_GOSSIP_KEY: `${Buffer.alloc(16).toString("base64")}\n`,
+    };
+    const config = await loadConfig({ env });
+    assert.equal(config.dataDir, `${homedir()}/log`);
+    assert.deepEqual(config.startJoinAddrs, ["a.example:1", "b.example:1"]);
+    assert.equal(config.gossipKey.length, 1);
+  });
+
+  test("are kept if a directory of exactly this name exists", async (t) => {
     const dataDir = `${makeFolder(t)}/data `;
     await mkdir(dataDir);
     const config = await loadConfig({ env: { PROGLOG_DATA_DIR: dataDir } });
     assert.equal(config.dataDir, dataDir);
-    const heard = hearing();
-    warnOfLegacyDataDir(config.dataDir, heard.observer);
-    assert.deepEqual(
-      heard.events.map(({ event }) => event),
-      ["data.odd-name"],
-    );
+  });
+
+  test("do not name another directory after a read error", async () => {
+    const dataDir = "~/data";
+    using _failing = failCalls(fs, "lstatSync", dataDir, "EIO");
+    await assert.rejects(loadConfig({ env: { PROGLOG_DATA_DIR: dataDir } }), /~\/data.*EIO/);
   });
 
   test("are rejected if they are paths with a shell variable or the text of a PEM file", async () => {
@@ -619,7 +631,7 @@ describe("numbers that could delete data by surprise", () => {
         `--archive-retention: ${number} has no unit, so it means milliseconds: specify ${number}d for days, or ${number}ms`,
       );
     }
-    const env = { PROGLOG_ARCHIVE_RETENTION: ' "14" ' };
+    const env = { PROGLOG_ARCHIVE_RETENTION: "14" };
     assert.match(await refusal(loadConfig({ env })), /^PROGLOG_ARCHIVE_RETENTION: 14 has no unit/);
     const inFile = loadWithFile("c.yaml", "archive-retention: 90");
     assert.match(await refusal(inFile), /archive-retention: 90 has no unit/);
@@ -694,51 +706,9 @@ test("a nested setting gets a hint with its flat name", async () => {
   assert.match(await refusal(loadWithFile("a.yaml", "kafka:\n  port: 9092\n")), /use kafka-port\)/);
 });
 
-describe("an invisible character", () => {
-  const NO_BREAK = "a no-break space (U+00A0)";
-
-  test("is named with its line if the file cannot be understood", async () => {
-    const files = [
-      ["a.yaml", "rpc-port:\u00a08400\n", `line 1 contains ${NO_BREAK}`],
-      ["a.yaml", "# a\u00a0b\nrack: a\nrpc-port:\u00a08400\n", `line 3 contains ${NO_BREAK}`],
-      ["a.yaml", "rack: a\n\u00a0\u00a0rpc-port: 8400\n", `line 2 contains ${NO_BREAK}`],
-      ["a.yaml", "rack: a\n\ufeffrpc-port: 1\n", "line 2 contains a byte-order mark (U+FEFF)"],
-      ["a.json", '{\n\u2003"rack": "a"}', "line 2 contains a special space (U+2003)"],
-    ] as const;
-    for (const [name, content, expected] of files) {
-      const lines = (await refusal(loadWithFile(name, content))).match(/line \d contains .*\)/g);
-      assert.deepEqual(lines, [expected]);
-    }
-  });
-
-  test("is named once, and an accepted value gets no advice to delete it", async () => {
-    const error = await refusal(loadWithFile("a.yaml", "fs\u200bync: always\ndata-dir: a\u00ad\n"));
-    assert.deepEqual(error.match(/U\+\w+|delete it/g), ["U+200B", "delete it", "U+00AD"]);
-  });
-
-  test("is named in values and names from every source", async () => {
-    const errors = [
-      [{ flags: { segmentBytes: "64\u00a0MiB" } }, /bytes: the value contains a no-break space/],
-      [{ env: { PROGLOG_RPC_PORT: "8400\u200b" } }, /PORT: the value contains a zero-width space/],
-      [{ env: { "PROGLOG_RACK\u200e": "a" } }, /name contains an invisible character \(U\+200E\)/],
-      [{ env: { "\u200bPROGLOG_ACL_POLICY_FILE": "a" } }, /name contains a zero-width space/],
-      [{ configFile: "missing\u00ad.yaml" }, /the path contains a soft hyphen/],
-    ] as const;
-    for (const [sources, expected] of errors) {
-      assert.match(await refusal(loadConfig(sources)), expected);
-    }
-  });
-
-  test("gets a warning where it is accepted and changes the meaning", async () => {
-    const warnings: string[] = [];
-    const content = "data-dir: /data\u00a0# old\nrpc-port: 1\u00a0\nrack: a # b\u00a0c\n";
-    const config = await loadWithFile("a.yaml", content, {
-      onWarning: (text) => warnings.push(text.replace(/^.*a\.yaml: |\):.*/g, "")),
-    });
-    assert.deepEqual([config.dataDir, config.rpcPort], ["/data\u00a0# old", 1]);
-    assert.deepEqual(warnings, [
-      "data-dir: the value is used as it is, although it contains a no-break space (U+00A0). " +
-        "If you correct the path, also rename any file or directory that has the old name",
-    ]);
-  });
+test("a name with an invisible character is an error that shows the character", async () => {
+  const inFile = await refusal(loadWithFile("a.yaml", "rack: a\nfs\u200bync: always\n"));
+  assert.match(inFile, /unknown setting fs\\u200bync \(did you mean fsync\?\)/);
+  const inEnv = await refusal(loadConfig({ env: { "\ufeffPROGLOG_ACL_POLICY_FILE": "a" } }));
+  assert.match(inEnv, /unknown setting \\ufeffPROGLOG_ACL_POLICY_FILE/);
 });

@@ -1,16 +1,14 @@
 import { readFile, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import {
-  asMeant,
+  checkTyped,
   decodeText,
+  escapeInvisible,
+  expandPath,
   findKafkaSetting,
-  invisibleLines,
-  invisibleName,
-  invisibleProblem,
   isUnlimited,
   misconfigured,
   nearest,
-  pathAsMeant,
   ProglogError,
   serverSettingHint,
   withoutInvisible,
@@ -98,20 +96,17 @@ interface Gathered {
 export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   const gathered: Gathered = { given: new Map(), problems: [] };
   const env = sources.env ?? {};
-  const configFile = sources.configFile ?? (asMeant(env["PROGLOG_CONFIG_FILE"] ?? "") || undefined);
+  const configFile = sources.configFile ?? (env["PROGLOG_CONFIG_FILE"] || undefined);
   if (configFile !== undefined) {
-    const file = pathAsMeant(configFile, PATH_LOOKUP);
-    const text = await readConfigFile(file);
-    takeFile(await parseConfigFile(text, file), text, file, gathered);
+    const file = expandPath(configFile, PATH_LOOKUP);
+    takeFile(await parseConfigFile(await readConfigFile(file), file), file, gathered);
   }
   takeVariables(env, gathered);
   takeNamed(sources.flags ?? {}, (name) => `--${keyOf(name)}`, gathered);
-  readAsMeant(gathered);
+  checkTypedValues(gathered);
   checkRackFlag(gathered);
   const warnings = [...checkAmbiguous(gathered), ...ignoredKafkaVariables(env, gathered)];
-  const invisible = invisibleValues(gathered);
-  warnings.push(...invisible);
-  const config = finish(gathered, sources.defaults, invisible);
+  const config = finish(gathered, sources.defaults);
   const { onWarning = (text: string) => process.emitWarning(text, "ProglogWarning") } = sources;
   for (const text of warnings) onWarning(text);
   return config;
@@ -142,24 +137,6 @@ function checkAmbiguous({ given, problems }: Gathered): string[] {
   return warnings;
 }
 
-/** Names the invisible characters in values. A valid value with one, such as a path, is probably a mistake too. */
-function invisibleValues({ given }: Gathered): string[] {
-  return [...given].flatMap(([name, { value, source }]) => {
-    const result = SETTINGS[name].schema.safeParse(value);
-    const texts = [result.success ? result.data : value].flat();
-    const text = texts.filter((each) => typeof each === "string").join();
-    const character = invisibleName(text);
-    if (character === undefined) return [];
-    if (!result.success) return [`${source}: the value ${invisibleProblem(text)}`];
-    // The server may already have stored data under this path.
-    const advice =
-      SETTINGS[name].isPath === true
-        ? ". If you correct the path, also rename any file or directory that has the old name"
-        : "";
-    return [`${source}: the value is used as it is, although it contains ${character}${advice}`];
-  });
-}
-
 /** Rejects an empty `--rack`. It means that a lookup of the zone has failed, which would otherwise go unnoticed. */
 function checkRackFlag({ given, problems }: Gathered): void {
   const { value, source } = given.get("rack") ?? {};
@@ -178,15 +155,21 @@ export function completeConfig(settings: Partial<AgentConfig>): AgentConfig {
 }
 
 /**
- * Strips surrounding quotes and spaces from string values, and expands `~` in paths. Values that a program passes to
- * `completeConfig` do not go through this function, and are taken literally.
+ * Expands `~` in paths, and rejects text that a schema accepts although it is mistyped, such as a quoted name. Values
+ * that a program passes to `completeConfig` are taken literally.
  */
-function readAsMeant({ given, problems }: Gathered): void {
+function checkTypedValues({ given, problems }: Gathered): void {
   for (const [name, { value, source }] of given) {
-    if (typeof value !== "string") continue;
-    const { isPath = false } = SETTINGS[name];
+    const { schema, isPath = false, isSecret = false } = SETTINGS[name];
+    const result = schema.safeParse(value);
+    // `finish` reports invalid values.
+    if (!result.success) continue;
     try {
-      given.set(name, { value: isPath ? pathAsMeant(value, PATH_LOOKUP) : asMeant(value), source });
+      for (const text of [result.data].flat()) {
+        if (typeof text !== "string") continue;
+        if (isPath) given.set(name, { value: expandPath(text, PATH_LOOKUP), source });
+        else checkTyped(text, { isSecret });
+      }
     } catch (error) {
       given.delete(name);
       problems.push(`${source}: ${ProglogError.from(error).message}`);
@@ -204,14 +187,9 @@ async function readConfigFile(file: string): Promise<string> {
     }
     content = await readFile(file);
   } catch (cause) {
-    const invisible = invisibleProblem(file);
-    const advice =
-      invisible === undefined
-        ? "check the path in --config-file or PROGLOG_CONFIG_FILE"
-        : `the path ${invisible}`;
     const problem =
       (cause as NodeJS.ErrnoException).code === "ENOENT"
-        ? `does not exist (ENOENT): ${advice}`
+        ? "does not exist (ENOENT): check the path in --config-file or PROGLOG_CONFIG_FILE"
         : `cannot be read: ${ProglogError.from(cause).message}`;
     throw misconfigured(`${name} ${problem}`, cause);
   }
@@ -228,12 +206,8 @@ async function parseConfigFile(text: string, file: string): Promise<unknown> {
     return parse(text, { logLevel: "error" });
   } catch (cause) {
     const problem = withoutExcerpt(ProglogError.from(cause).message);
-    throw allOf([`the configuration file ${file}: ${problem}`, ...linesWithInvisible(text, file)]);
+    throw allOf([`the configuration file ${file}: ${problem}`]);
   }
-}
-
-function linesWithInvisible(text: string, file: string): string[] {
-  return invisibleLines(text).map((problem) => `${file}: ${problem}`);
 }
 
 function allOf(problems: readonly string[]): ProglogError {
@@ -250,40 +224,24 @@ function withoutExcerpt(message: string): string {
   return line.replace(/, (?:\.\.\.)?".*$/, "").replace(/:$/, "");
 }
 
-function takeFile(
-  content: unknown,
-  text: string,
-  file: string,
-  { given, problems }: Gathered,
-): void {
+function takeFile(content: unknown, file: string, { given, problems }: Gathered): void {
   // An empty file, or one with comments only.
   if (content === null || content === undefined) return;
   if (typeof content !== "object" || Array.isArray(content)) {
     problems.push(`${file} must contain settings, one per line, like "rpc-port: 8400"`);
     if (typeof content === "string") problems.push(...propertiesHints(content, file));
-    problems.push(...linesWithInvisible(text, file));
     return;
   }
   for (const [key, value] of Object.entries(content) as [string, unknown][]) {
     const name = NAMES_BY_KEY.get(key);
     if (name === undefined) {
       const problem =
-        invisibleKey(key, text) ??
-        nestedSetting(key, value) ??
-        unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each);
+        nestedSetting(key, value) ?? unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each);
       problems.push(`${file}: ${problem}`);
     } else if (value !== null) {
       given.set(name, { value, source: `${file}: ${key}` });
     }
   }
-}
-
-/** Describes the mistake if a key has an invisible character. A key written with escapes has no line to name. */
-function invisibleKey(key: string, text: string): string | undefined {
-  const problem = invisibleProblem(key);
-  if (problem === undefined) return undefined;
-  const at = text.split("\n").findIndex((line) => line.includes(key));
-  return `unknown setting ${key}: the name ${at === -1 ? "" : `in line ${at + 1} `}${problem}`;
 }
 
 /** Describes the mistake if settings are nested under their prefix, such as `port` under `kafka` for `kafka-port`. */
@@ -331,10 +289,10 @@ function takeVariables(env: NodeJS.ProcessEnv, { given, problems }: Gathered): v
   for (const [variable, value] of Object.entries(env)) {
     // Treat an empty variable as unset, because Docker Compose files and Helm charts pass unset values as empty
     // strings.
-    if (asMeant(value ?? "") === "") continue;
+    if (value === undefined || value === "") continue;
     // A name that only seems to begin with the prefix is an error too, because ignoring it could switch off an ACL.
     if (!withoutInvisible(variable).startsWith("PROGLOG_")) continue;
-    if (OTHER_VARIABLES.has(variable) || isServiceLink(variable, value ?? "")) continue;
+    if (OTHER_VARIABLES.has(variable) || isServiceLink(variable, value)) continue;
     const name = names.get(variable);
     if (name !== undefined) given.set(name, { value, source: variable });
     else problems.push(unknownSetting(variable, [...names.keys(), ...OTHER_VARIABLES], variableOf));
@@ -369,12 +327,7 @@ function takeNamed(named: object, spell: (name: string) => string, gathered: Gat
   }
 }
 
-/** `causes` are added to the error if there are problems. */
-function finish(
-  { given, problems }: Gathered,
-  defaults: Partial<AgentConfig> = {},
-  causes: readonly string[] = [],
-): AgentConfig {
+function finish({ given, problems }: Gathered, defaults: Partial<AgentConfig> = {}): AgentConfig {
   const config: Record<string, unknown> = {};
   for (const name of NAMES) {
     const { schema, fallback, isSecret = false } = SETTINGS[name];
@@ -396,7 +349,7 @@ function finish(
     config.kafkaTopicRetentionBytes ||= config.topicRetentionBytes;
   }
   if (problems.length === 0) problems.push(...conflictsOf(config as unknown as AgentConfig));
-  if (problems.length > 0) throw allOf([...problems, ...causes]);
+  if (problems.length > 0) throw allOf(problems);
   return config as unknown as AgentConfig;
 }
 
@@ -405,15 +358,15 @@ function unknownSetting(
   known: Iterable<string>,
   spell: (key: string) => string,
 ): string {
-  const invisible = invisibleProblem(word);
-  const hint = invisible === undefined ? serverSettingHint(word, spell) : `the name ${invisible}`;
-  if (hint !== undefined) return `unknown setting ${word} (${hint})`;
+  const problem = `unknown setting ${escapeInvisible(word)}`;
+  const hint = serverSettingHint(word, spell);
+  if (hint !== undefined) return `${problem} (${hint})`;
   const meant = nearest(word, known);
-  return `unknown setting ${word}${meant === undefined ? "" : ` (did you mean ${meant}?)`}`;
+  return meant === undefined ? problem : `${problem} (did you mean ${meant}?)`;
 }
 
 /** A value for an error message: short, on one line. */
 function shown(value: unknown): string {
   const text = JSON.stringify(value) as string | undefined;
-  return (text ?? typeof value).slice(0, SHOWN_CHARS_MAX);
+  return escapeInvisible(text ?? typeof value).slice(0, SHOWN_CHARS_MAX);
 }

@@ -12,19 +12,18 @@ const ABSENT: readonly unknown[] = [
 ];
 
 /**
- * Whether a path exists. Returns `ifDenied` if access to a parent directory is denied.
+ * Whether a path exists. Returns false if access to a parent directory is denied.
  *
  * Unlike `existsSync`, this throws `STORAGE_FAILED` on an I/O error. Returning false could make the server overlook its
  * data directory and start with a different one.
  */
-export function pathExists(path: string, ifDenied: boolean = false): boolean {
+export function pathExists(path: string): boolean {
   try {
     lstatSync(path);
     return true;
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
-    if (ABSENT.includes(code)) return false;
-    if (code === "EACCES" || code === "EPERM") return ifDenied;
+    if (ABSENT.includes(code) || code === "EACCES" || code === "EPERM") return false;
     const text = `${path} cannot be read (${message}): check its disk or mount, and try again`;
     throw new ProglogError("STORAGE_FAILED", text, { cause });
   }

@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { DEFAULT_PARTITIONS, FEATURE_LEVEL_MAX, ProglogError } from "#base";
+import { BASE_LEVEL, DEFAULT_PARTITIONS, FEATURE_LEVEL_MAX, ProglogError } from "#base";
 import type { LogLevel } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as raftLimits from "../../cluster/raft/limits.ts";
@@ -562,7 +562,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<level>",
     description:
       "do not let the cluster raise its log above this feature level, not even with proglog cluster " +
-      "finalize. A rollback to 0.7.0 or earlier needs this; docs/upgrades.md lists the level of each release",
+      `finalize; at least ${BASE_LEVEL}`,
     schema: values.featureLevel,
     fallback: () => FEATURE_LEVEL_MAX,
     fallbackText: "the highest level this version supports",

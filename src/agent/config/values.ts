@@ -1,5 +1,5 @@
 import {
-  asMeant,
+  BASE_LEVEL,
   FEATURE_LEVEL_MAX,
   isUnlimited,
   parseSize,
@@ -87,8 +87,10 @@ export function count(max: number): ValueSchema<number> {
  * Parses a feature level. Levels that only newer releases support are accepted too, so that a configuration written for
  * a newer release remains valid after a downgrade.
  */
-export const featureLevel: ValueSchema<number> = value("a feature level, like 5", (given) =>
-  given === "" ? FEATURE_LEVEL_MAX : between(0, 2 ** 32 - 1, wholeNumber(given)),
+export const featureLevel: ValueSchema<number> = value(
+  `a feature level of at least ${BASE_LEVEL}, which this release needs: raise or remove the setting`,
+  (given) =>
+    given === "" ? FEATURE_LEVEL_MAX : between(BASE_LEVEL, 2 ** 32 - 1, wholeNumber(given)),
 );
 
 export function positiveCount(max: number): ValueSchema<number> {
@@ -295,7 +297,7 @@ function list(expected: string, readItem: (given: string) => string | undefined)
   return value(expected, (given) => {
     const parts: unknown = typeof given === "string" ? given.split(",") : given;
     if (!Array.isArray(parts) || !parts.every((part) => typeof part === "string")) return undefined;
-    const texts = parts.map(asMeant).filter((part) => part !== "");
+    const texts = parts.map((part) => part.trim()).filter((part) => part !== "");
     const items = texts.map(readItem);
     return items.every((item) => item !== undefined) ? items : undefined;
   });
@@ -330,7 +332,7 @@ function readGossipKey(given: string): string | undefined {
 function readHost(given: string): string | undefined {
   if (given === "*") return given;
   const url = `http://${given.replace(/\.$/, "")}`;
-  const isHost = /^(?:[^\s:/?#@[\]\\*]+|\[[0-9a-f:.]+\])$/i.test(given) && URL.canParse(url);
+  const isHost = /^(?:[^\s:/?#@[\]\\*"']+|\[[0-9a-f:.]+\])$/i.test(given) && URL.canParse(url);
   return isHost ? new URL(url).hostname : undefined;
 }
 

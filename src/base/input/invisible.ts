@@ -14,24 +14,22 @@ const NAMES: ReadonlyMap<string, string> = new Map([
   ["\ufeff", "a byte-order mark"],
 ]);
 
-/** Names the first invisible character, as in "a soft hyphen (U+00AD)". Undefined if there is none. */
-export function invisibleName(text: string): string | undefined {
+/** Names the first invisible character and the remedy, beginning with "contains". Undefined if there is none. */
+export function invisibleProblem(text: string): string | undefined {
   const [character] = text.match(INVISIBLE) ?? [];
   if (character === undefined) return undefined;
   const isSpace = SPACE.test(character);
   const name = NAMES.get(character) ?? (isSpace ? "a special space" : "an invisible character");
   const code = (character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0");
-  return `${name} (U+${code})`;
+  const remedy = isSpace ? "replace it with a normal space, or delete it" : "delete it";
+  return `contains ${name} (U+${code}): ${remedy}`;
 }
 
-/** Names the first invisible character and the remedy, beginning with "contains". Undefined if there is none. */
-export function invisibleProblem(text: string): string | undefined {
-  const [character] = text.match(INVISIBLE) ?? [];
-  if (character === undefined) return undefined;
-  const remedy = SPACE.test(character)
-    ? "replace it with a normal space, or delete it"
-    : "delete it";
-  return `contains ${invisibleName(character)}: ${remedy}`;
+/** Replaces each invisible character with its JSON escape sequence, such as `\u00a0`. */
+export function escapeInvisible(text: string): string {
+  return text.replace(INVISIBLE, (character) =>
+    character.replace(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`),
+  );
 }
 
 export function withoutInvisible(text: string): string {

@@ -12,8 +12,8 @@ export function looksLikeSeconds(value: unknown): boolean {
 export function timestampUnitProblem(name: string, value: unknown): string | undefined {
   if (typeof value !== "number") return undefined;
   if (looksLikeSeconds(value)) {
-    return `${name} is ${value}, which looks like seconds, so the record gets a time in 1970: multiply it by 1000 to get milliseconds`;
+    return `${name} is ${value}, which looks like seconds: multiply it by 1000 to get milliseconds`;
   }
   if (!(value >= MICROSECONDS_MIN && value <= Number.MAX_SAFE_INTEGER)) return undefined;
-  return `${name} is ${value}, which looks like microseconds, so the record gets a time after the year 5000: divide it by 1000 to get milliseconds`;
+  return `${name} is ${value}, which looks like microseconds: divide it by 1000 to get milliseconds`;
 }

@@ -1,16 +1,36 @@
 /**
- * Normalizes values that users type, because they have not always been processed by a shell. `docker --env-file` passes
- * on quotes, spaces and carriage returns, YAML argument lists pass on quotes, and neither expands `~` or variables. A
- * path that was taken literally would then refer to a different directory than the user intended.
+ * Checks and parses values that users type. A shell has not always processed them: `docker --env-file` and YAML argument
+ * lists pass on quotes, and neither expands `~` or variables. Taken literally, such a value would name a different
+ * directory or user than intended.
  */
 import { misconfigured } from "../errors.ts";
+import { withoutTokens } from "../http/bearer-auth.ts";
+import { escapeInvisible, withoutInvisible } from "./invisible.ts";
 
-/** Removes surrounding white space and quotes. */
-export function asMeant(typed: string): string {
-  const text = typed.trim();
-  const [, quote = "", inner = ""] = /^(["'])(.*)\1$/s.exec(text) ?? [];
-  // Keep the outer quotes if the same quote occurs inside. In `"a","b"`, they belong to different list items.
-  return quote === "" || inner.includes(quote) ? text : inner;
+const SURROUNDED = /^\s|\s$|^(["']).*\1$/s;
+const CONTROL = /\p{Cc}/u;
+
+/**
+ * Returns `text`. Throws `CONFIGURATION` if it has quotes or white space around it, or contains an invisible character.
+ * The message shows the text unless it is secret.
+ */
+export function checkTyped(
+  text: string,
+  { isSecret = false }: { readonly isSecret?: boolean } = {},
+): string {
+  const shown = isSecret ? "the value" : quoted(text);
+  if (SURROUNDED.test(text)) {
+    throw misconfigured(`${shown} has quotes or white space around it: remove them`);
+  }
+  if (CONTROL.test(text) || withoutInvisible(text) !== text) {
+    throw misconfigured(`${shown} contains an invisible character: remove it`);
+  }
+  return text;
+}
+
+/** Masks tokens, because users confuse `PROGLOG_TOKEN_FILE` with `PROGLOG_TOKEN`. */
+function quoted(text: string): string {
+  return escapeInvisible(JSON.stringify(withoutTokens(text)));
 }
 
 /** Access to the file system. */
@@ -22,35 +42,31 @@ interface FileLookups {
 
 /** Variables in the notation of shells, Kubernetes and Windows. */
 const VARIABLE = /\$\{\w+\}|\$\(\w+\)|(?:^|[\\/])\$[A-Za-z_]\w*|%\w+%/;
-const CONTROL = /\p{Cc}/u;
 
 /**
- * Interprets a path like `asMeant`, and replaces `~/` by the home directory. A path that exists
- * exactly as typed is kept. Throws `CONFIGURATION` for text that cannot be a path.
+ * Replaces a leading `~` with the home directory. Throws `CONFIGURATION` for a path with a variable, or one that
+ * `checkTyped` rejects. A path that exists exactly as typed is kept, because it may hold data.
  */
-export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
+export function expandPath(path: string, { home, exists }: FileLookups): string {
   // Do not include the value in the error message, because it may be a private key.
-  if (typed.includes("-----BEGIN")) {
+  if (path.includes("-----BEGIN")) {
     throw misconfigured(
       "the value looks like the contents of a PEM file: pass the file's path instead",
     );
   }
-  if (typed === "" || exists(typed)) return typed;
-  const path = asMeant(typed);
+  if (path === "" || exists(path)) return path;
+  checkTyped(path);
   const [variable] = VARIABLE.exec(path) ?? [];
   if (variable !== undefined) {
     const name = variable.replace(/^[\\/]/, "");
     throw misconfigured(
-      `${JSON.stringify(path)} contains ${name}, which only a shell expands; write the full path`,
+      `${quoted(path)} contains ${name}, which only a shell expands; write the full path`,
     );
-  }
-  if (CONTROL.test(path)) {
-    throw misconfigured(`${JSON.stringify(path)} contains a control character`);
   }
   if (!/^~(?:[\\/]|$)/.test(path)) return path;
   const folder = homeOf(home);
   if (folder === "") {
-    throw misconfigured(`${JSON.stringify(path)}: this user has no home directory`);
+    throw misconfigured(`${quoted(path)}: this user has no home directory`);
   }
   return `${folder}${path.slice(1)}`;
 }
@@ -66,37 +82,14 @@ function homeOf(home: () => string): string {
 const MOMENT =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?: ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?))?)?$/i;
 
-const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-const WEEKDAY = /^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? /;
 /**
- * The date formats of `git log` and of git patches (RFC 2822), without the leading weekday. A time zone is required,
- * because a date that git prints without one is in local time.
- */
-const GIT_LOG = /^(?<month>\w{3}) (?<day>\d\d?) (?<time>[\d:]+) (?<year>\d{4}) (?<zone>[+-]\d{4})$/;
-const RFC_2822 =
-  /^(?<day>\d\d?) (?<month>\w{3}) (?<year>\d{4}) (?<time>[\d:]+) (?<zone>[+-]\d{4})$/;
-
-/**
- * Rewrites a git date, such as `Sat Jan 31 12:00:00 2026 +0200`, in the numeric form that `MOMENT` matches. An unknown
- * month name becomes `00`, so that `parseMoment` rejects the date.
- */
-function withNumericDate(text: string): string {
-  const rest = text.replace(WEEKDAY, "");
-  const parts = (GIT_LOG.exec(rest) ?? RFC_2822.exec(rest))?.groups;
-  if (parts === undefined) return text;
-  const { year, month = "", day = "", time, zone } = parts;
-  const monthNumber = String(MONTHS.indexOf(month) + 1);
-  return `${year}-${monthNumber.padStart(2, "0")}-${day.padStart(2, "0")} ${time}${zone}`;
-}
-
-/**
- * Parses a date with an optional time, as in RFC 3339 or as PostgreSQL and git print it, and returns
+ * Parses a date with an optional time, as in RFC 3339 or as PostgreSQL prints it, and returns
  * milliseconds since 1970. The default time is 00:00, and the default zone is UTC on every machine.
  * Returns undefined for anything else, including days that do not exist: `Date.parse` would treat
  * 30 February as 2 March.
  */
 export function parseMoment(text: string): number | undefined {
-  const match = MOMENT.exec(withNumericDate(text));
+  const match = MOMENT.exec(text);
   if (match === null) return undefined;
   const [, day = "", time = "00:00", seconds = "00", fraction = "0", , hours, minutes = "00"] =
     match;
@@ -111,3 +104,6 @@ export function parseMoment(text: string): number | undefined {
   const moment = Date.parse(`${local}.${fraction.slice(0, 3).padEnd(3, "0")}${zone}`);
   return Number.isNaN(moment) ? undefined : moment;
 }
+
+export const asMeant = (text: string): string => checkTyped(text, { isSecret: true });
+export const pathAsMeant: typeof expandPath = expandPath;

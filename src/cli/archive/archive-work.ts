@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { type ObjectStore, openStore, retrying, s3Words, storeKind } from "#storage/archive";
 import type { ArchivePoint } from "#storage/archive";
 import {
-  asMeant,
+  checkTyped,
   keepAlive,
   misconfigured,
   ProglogError,
@@ -56,8 +56,7 @@ export function addStoreOptions(command: Command): Command {
 
 /** A location as the user entered it, with `~` expanded in a path. */
 export function locationOf(text: string): string {
-  const meant = asMeant(text);
-  return meant === "" || meant === "-" || meant.includes("://") ? meant : typedPath(text);
+  return text.includes("://") ? checkTyped(text) : typedPath(text);
 }
 
 /**

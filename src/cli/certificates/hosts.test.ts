@@ -14,7 +14,6 @@ describe("hosts of a certificate", () => {
     ["*.log.example", ["*.log.example"]],
     ["proglog_1", ["proglog_1"]],
     ["lög.example", ["xn--lg-fka.example"]],
-    [' "log.example"\r', ["log.example"]],
   ] as const) {
     test(`${JSON.stringify(given)} is ${hosts.join(" and ")}`, () => {
       assert.deepEqual(hostsForCertificate([given]), hosts);
@@ -30,7 +29,7 @@ describe("hosts of a certificate", () => {
   }
 
   for (const given of [
-    ...["", " ", ",", '""', "a b", "a..b", ".example", "a.*.example", "-a.example", "10.0.0.0/8"],
+    ...["", " ", ",", '"a"', "a b", "a..b", ".example", "a.*.example", "-a.example", "10.0.0.0/8"],
     ...[
       "10.0.0.256",
       "10.1",

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { asMeant, misconfigured, type ProglogError } from "#base";
+import { misconfigured, type ProglogError } from "#base";
 
 /** A DNS name. The first label can be a wildcard. Underscores are allowed, because container names have them. */
 const DNS_NAME =
@@ -15,9 +15,9 @@ export function hostsForCertificate(given: readonly string[]): string[] {
 }
 
 function hostsOf(text: string): string[] {
-  const parts = asMeant(text)
+  const parts = text
     .split(",")
-    .map(asMeant)
+    .map((part) => part.trim())
     .filter((part) => part !== "");
   if (parts.length === 0) throw invalidHost(text, "is empty");
   return parts.map((part) => {

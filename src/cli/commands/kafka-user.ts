@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { userLine } from "#server/auth";
 import { invalid, ProglogError } from "#base";
 import * as authLimits from "../../server/auth/limits.ts";
-import { readTextLines } from "../lines.ts";
+import { readLines } from "../lines.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 
 export function define(command: Command, run: Run): void {
@@ -41,7 +41,7 @@ async function readPassword(context: Context): Promise<string> {
 
 async function readOnlyLine(stdin: Readable): Promise<string> {
   const lines: string[] = [];
-  for await (const line of readTextLines(stdin, "standard input", authLimits.passwordBytesMax)) {
+  for await (const line of readLines(stdin, "standard input", authLimits.passwordBytesMax)) {
     lines.push(Buffer.from(line).toString());
     if (lines.length > 1) throw invalid("standard input has more than one line");
   }

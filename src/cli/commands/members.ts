@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { IpcClient, parseAddress } from "#agent";
 import type { IpcMember } from "#agent";
-import { asMeant, formatAddress, misconfigured, ProglogError } from "#base";
+import { formatAddress, misconfigured, ProglogError } from "#base";
 import { timeoutOption } from "../client-options.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { table } from "../output/table.ts";
@@ -69,9 +69,7 @@ function addOptions(command: Command): Command {
 
 async function connectTo({ env }: Context, options: MembersOptions): Promise<IpcClient> {
   const serfRpcAuth =
-    options.serfRpcAuth === undefined
-      ? variable(env, "PROGLOG_SERF_RPC_AUTH")
-      : asMeant(options.serfRpcAuth);
+    options.serfRpcAuth ?? variable(env, "PROGLOG_SERF_RPC_AUTH", { isSecret: true });
   const given = options.serfRpcAddr ?? variable(env, "PROGLOG_SERF_RPC_ADDR") ?? "";
   const address = given === "" ? ADDRESS : given;
   const at = parseAddress(address);

@@ -1,4 +1,3 @@
-import { isUtf8 } from "node:buffer";
 import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
@@ -32,7 +31,7 @@ import { watchOrigins } from "../copied-record.ts";
 import { addDelayOptions, type DelayChoice, produceScheduled, scheduleOf } from "../delays.ts";
 import { checkTimestamp } from "../input-timestamps.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
+import { JSON_LINE_BYTES_MAX, readLines, watchLineEnds } from "../lines.ts";
 import { notice } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
@@ -95,7 +94,7 @@ export function define(command: Command, run: Run): void {
     )
     .addOption(
       formatOption(
-        "input line format; value: a raw value; json: a record; base64: a value in base64",
+        "input line format; value: a value as UTF-8 text; json: a record; base64: a value of arbitrary bytes, in base64",
         ["value", "json", "base64"],
       ).default("value"),
     )
@@ -222,7 +221,6 @@ async function* recordsOf(
   }
   const read = readerOf(context, options);
   let lineNumber = 0;
-  let isText = true;
   const input = watchLineEnds(addAbortSignal(signal, context.stdin()), () =>
     notice(
       context,
@@ -233,27 +231,17 @@ async function* recordsOf(
   const lineBytesMax = Math.ceil(
     LINE_BYTES_MAX[format] * (recordBytesMax / baseLimits.recordBytesMax),
   );
-  const advice = sizeAdvice(recordBytesMax + 1, "--record-bytes-max");
-  for await (const line of readTextLines(input, "standard input", lineBytesMax, advice)) {
+  const advice = {
+    tooLong: sizeAdvice(recordBytesMax + 1, "--record-bytes-max"),
+    notText: ". For binary values, encode each one in base64 and use --format base64",
+  };
+  for await (const line of readLines(input, "standard input", lineBytesMax, advice)) {
     lineNumber += 1;
     // With a key separator, even an empty record has that separator.
     if (line.length === 0 && options.keySeparator !== undefined) continue;
-    if (isText && options.format === "value" && (!isUtf8(line) || line.includes(0))) {
-      isText = false;
-      warnOfEncoding(context, lineNumber);
-    }
     const record = read(line, `line ${lineNumber}`);
     if (record !== undefined) yield withCommon(record, common);
   }
-}
-
-/** Values can have any bytes, but text in a legacy code page is probably a mistake: consumers would misread it. */
-function warnOfEncoding({ terminal, json }: Context, lineNumber: number): void {
-  if (json) return;
-  terminal.warn(
-    `line ${lineNumber} is not UTF-8 text; such lines are appended byte for byte. If the input is text in ` +
-      "another encoding, convert it first, for example with iconv -f WINDOWS-1252 -t UTF-8",
-  );
 }
 
 /** Parses an input line, or returns undefined if it contains no record. `where` identifies the line in errors. */

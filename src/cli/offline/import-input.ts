@@ -16,7 +16,7 @@ import { toAppend, watchOrigins } from "../copied-record.ts";
 import { checkTimestamp } from "../input-timestamps.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
+import { JSON_LINE_BYTES_MAX, readLines } from "../lines.ts";
 import type { Context } from "../run.ts";
 import { beginsMark, readMark } from "./export-marks.ts";
 import type { Mark } from "./export-marks.ts";
@@ -63,7 +63,7 @@ export async function* jsonItems(
     takesOversized ? baseLimits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
   const watch = watchOrigins(context);
   let lineNumber = 0;
-  for await (const line of readTextLines(chunks, name, lineBytesMax)) {
+  for await (const line of readLines(chunks, name, lineBytesMax)) {
     lineNumber += 1;
     const where = `line ${lineNumber}`;
     if (beginsMark(line)) {

@@ -6,10 +6,7 @@ import { connect } from "#clients/node";
 import { issueCertificate } from "./issue-certificate.ts";
 import { readAuthorities, readCertificates, readPair } from "./pem.ts";
 
-const utf16 = (text: string, bigEndian = false): Buffer => {
-  const bytes = Buffer.from(`\ufeff${text}`, "utf16le");
-  return bigEndian ? bytes.swap16() : bytes;
-};
+const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, "utf16le");
 
 test("common variants of PEM files", async (t) => {
   const made = await credentials();
@@ -45,10 +42,8 @@ test("common variants of PEM files", async (t) => {
     ["DER", der, /^a\.pem is in DER format, .*openssl x509 -inform der/],
     ["PKCS #12", pkcs12, /^a\.pem is a PKCS #12 archive/],
     ["PKCS #7", pkcs7, /^a\.pem is in PKCS #7/],
-    ["UTF-16", utf16(authority.cert), /^a\.pem is UTF-16 text: save it as UTF-8/],
-    ["UTF-16, big-endian", utf16(authority.cert, true), /^a\.pem is UTF-16 text/],
-    ["UTF-16 without a mark", utf16(authority.cert).subarray(2), /^a\.pem is UTF-16 text/],
-    ["a picture", Buffer.from("89504e470d0a1a0a0000", "hex"), /^a\.pem is a binary file/],
+    ["UTF-16", utf16(authority.cert), /^a\.pem is not UTF-8 text: save it as UTF-8/],
+    ["a picture", Buffer.from("89504e470d0a1a0a0000", "hex"), /^a\.pem is not UTF-8 text/],
     ["other text", "<html>", /^a\.pem has no certificate: it contains no PEM block/],
     [
       "a key",
@@ -74,7 +69,7 @@ test("common variants of PEM files", async (t) => {
   const wrongKeys: readonly [string, string | Buffer, RegExp][] = [
     ["an empty file", "", /^k\.pem is empty: it must contain a private key/],
     ["DER", key.export({ type: "pkcs8", format: "der" }), /^k\.pem .*openssl pkey -inform der/],
-    ["UTF-16", utf16(root.key), /^k\.pem is UTF-16 text/],
+    ["UTF-16", utf16(root.key), /^k\.pem is not UTF-8 text/],
     ["one with a passphrase", key.export(passphrase as never), /^k\.pem .* passphrase/],
     [
       "an older one with a passphrase",
