@@ -33,7 +33,7 @@ export async function groupsOf(
     const isComplete = incomplete.length === 0 && problem === undefined;
     return { workers: named("consumer"), kafka: named("kafka"), isComplete };
   } catch (error) {
-    if (hasCode(error, "PERMISSION_DENIED") || hasCode(error, "UNKNOWN_METHOD")) return undefined;
+    if (hasCode(error, "PERMISSION_DENIED")) return undefined;
     throw error;
   }
 }

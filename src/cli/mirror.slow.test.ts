@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replicaBehind } from "../agent/released/replica.ts";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
 import {
   BATCH_CODEC,
@@ -69,7 +68,7 @@ test("mirror resumes at the right offset if a server is behind its leader", asyn
     const records = replica.partitions.default;
     // Like a follower that learns of the last record only by asking the leader.
     Object.defineProperty(records, "highWatermark", { value: 1, configurable: true });
-    replicaBehind(replica).readBarrier = () => {
+    replica.readBarrier = () => {
       Reflect.deleteProperty(records, "highWatermark");
       return Promise.resolve();
     };
@@ -155,17 +154,6 @@ test("a target with other records is rejected, whether it is longer or shorter",
     );
   }
   assert.deepEqual(await valuesAt(to.rpcAddress), ["mine"]);
-});
-
-test("mirror copies each record once if servers report old ends", async () => {
-  await using from = await FakeLogServer.start();
-  await using to = await FakeLogServer.start();
-  from.add("a", "b", "c", "d");
-  to.add("a", "b", "c");
-  [from.nextTold, to.nextTold] = [2, 1];
-  const args = ["mirror", "--from", from.address, "--to", to.address, "--until-end", "--json"];
-  assert.deepEqual(await runCli(args), { code: 0, stdout: '{"from":3,"next":4}\n', stderr: "" });
-  assert.equal(to.next, 4);
 });
 
 test(

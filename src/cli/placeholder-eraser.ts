@@ -3,7 +3,6 @@ import type { ClusterClient } from "#clients/node";
 import type { OffsetRange } from "#storage/log";
 import * as baseLimits from "../base/limits.ts";
 import * as limits from "./limits.ts";
-import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
 /**
@@ -12,15 +11,10 @@ import type { Context } from "./run.ts";
  */
 export type PlaceholderEraser = (range: OffsetRange) => Promise<void>;
 
-/**
- * Creates a `PlaceholderEraser` for `target`. It throws if the client lacks the permission to erase. If the server
- * does not support erasure, the eraser warns once and leaves the placeholders as blank records.
- */
-export function placeholderEraser(context: Context, target: ClusterClient): PlaceholderEraser {
-  const { signal } = context;
-  let canErase = true;
+/** Creates a `PlaceholderEraser` for `target`. It throws if the client lacks the permission to erase. */
+export function placeholderEraser({ signal }: Context, target: ClusterClient): PlaceholderEraser {
   return async ({ from, to }) => {
-    for (let attempt = 1; canErase; attempt++) {
+    for (let attempt = 1; ; attempt++) {
       try {
         await target.ask("EraseRecords", { from, to, partition: 0 }, { signal });
         return;
@@ -29,14 +23,6 @@ export function placeholderEraser(context: Context, target: ClusterClient): Plac
         if (code === "PERMISSION_DENIED") {
           const text = `erased records from offset ${from} on were copied as empty records, and erasing them requires the administer permission on the target: ${message}`;
           throw new ProglogError(code, text, { cause: caught });
-        }
-        if (code === "UNKNOWN_METHOD") {
-          canErase = false;
-          notice(
-            context,
-            `starting at offset ${from}, erased records will be copied as empty records, because they could not be erased in the target: ${message}`,
-          );
-          return;
         }
         if (!retryable || attempt >= baseLimits.followRetryAttemptsMax) throw caught;
         await pause(limits.mirrorPollMs, signal);

@@ -121,11 +121,10 @@ test("describe shows a topic, and delete says what it had", async (t) => {
   });
 });
 
-test("the help has a command's own options first, and no former spellings", async () => {
+test("the help has a command's own options first", async () => {
   for (const command of ["produce", "consume", "mirror", "log import", "topic create"]) {
     const { stdout } = await runCli([...command.split(" "), "--help"]);
     assert.match(stdout, /-p, --partition[^]*--json[^]*Connection options:[^]*--tls-ca/, command);
-    assert.doesNotMatch(stdout, /ndjson|"lines"/);
   }
 });
 

@@ -118,8 +118,7 @@ export async function noticeOfOtherTopics(
   try {
     for await (const topic of client.topics({ signal: context.signal })) others.push(topic);
   } catch {
-    // Listing fails on release 0.1.0, which does not support topics. Other errors can be ignored too, because the copy
-    // operation reports them.
+    // The notice is optional, and the copy reports any error that affects it too.
   }
   noticeOfDefault(context, others, remedy);
 }
@@ -136,14 +135,14 @@ export function noticeOfDefault(
 
 /**
  * Returns the name, partition count and settings for creating a copy of a topic. Compaction is enabled on the copy only
- * if it is enabled on the original. Invalid settings stored by release 0.2.0 are dropped, because they would make the
- * creation fail.
+ * if it is enabled on the original. Stored settings that are invalid for a new topic are dropped, because they would make
+ * the creation fail.
  */
 export function creatable(context: Context, original: TopicShape): TopicShape {
   const { name, partitions } = original;
   const settings = settingsOfCopy(original.settings);
   const accepted = Object.entries(settings).filter(([key]) => {
-    // An earlier release may have stored this setting without effect.
+    // The original may have this setting without being prioritized.
     if (key === PRIORITIES_ENABLED && asksForPriorities(settings)) return isPrioritized(original);
     const others = Object.entries(settings).filter(([other]) => other !== key);
     try {

@@ -138,10 +138,7 @@ test("a retention of 0 is explained, and unlimited removes a limit without a war
       ["", "-1,-1"],
     );
   }
-  assert.match(
-    await warned("cluster set --retention-ms 0 --retention-bytes 1GB"),
-    /--retention-ms: 0 /,
-  );
+  assert.match(await warned("cluster set --retention 0 --retention-bytes 1GB"), /--retention: 0 /);
   assert.equal(await warned("cluster set --retention-bytes unlimited --retention unlimited"), "");
   assert.match(await cli(server.address, ["cluster", "status"]), /any size, any age/);
 });

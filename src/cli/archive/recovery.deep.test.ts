@@ -23,7 +23,7 @@ function untilVoters({ replica }: Agent, count: number): Promise<void> {
 }
 
 function untilCold({ replica }: Agent): Promise<void> {
-  return until(() => replica.tiering.coldBytes > 0, "nothing is evicted");
+  return until(() => replica.log.tiering.status.coldBytes > 0, "nothing is evicted");
 }
 
 test("a recovered server that was behind its archive", async (t) => {
@@ -33,7 +33,10 @@ test("a recovered server that was behind its archive", async (t) => {
   const c = await servers.start("c", { ...TIERED, nodeName: "c", ...seedOf(a) });
   await untilVoters(a, 3);
   await append(a, ...VALUES);
-  await until(() => c.replica.committedIndex === a.replica.committedIndex, "c is behind");
+  await until(
+    () => c.replica.consensus.commitIndex === a.replica.consensus.commitIndex,
+    "c is behind",
+  );
   await untilCold(c);
   await c.close();
   await append(a, "missed");
@@ -73,7 +76,7 @@ test("a recovered server that was behind its archive", async (t) => {
     }
     {
       await using fetching = await servers.start("own", { ...TIERED, localBytes: 0 });
-      await until(() => fetching.replica.tiering.coldBytes === 0, "segments stay cold");
+      await until(() => fetching.replica.log.tiering.status.coldBytes === 0, "segments stay cold");
     }
     await using agent = await servers.start("own", moved);
     await untilCold(agent);

@@ -44,8 +44,6 @@ const GROUP_HEADINGS = [
 ];
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
 const ONLY_TOPIC = "the group's topic (optional if it has only one)";
-const NEEDS_UPGRADE =
-  "requires release 0.4 or later on all servers. Using it prevents a downgrade to 0.3.";
 const ALL_LETTERS: readonly GroupRange[] = [{ from: 0, to: Number.MAX_SAFE_INTEGER }];
 
 interface GroupOptions extends ClientOptions, PartitionsChoice {
@@ -141,19 +139,16 @@ export function define(command: Command, run: Run): void {
     .addOption(topicOption(ONLY_TOPIC))
     .addHelpText(
       "after",
-      `\nRunning handlers can finish. The pause survives restarts, and does not stop retention.\nThe command ${NEEDS_UPGRADE}`,
+      "\nRunning handlers can finish. The pause survives restarts, and does not stop retention.",
     );
-  addNamed("resume", "resume a paused consumer group", pausing(false))
-    .addOption(topicOption(ONLY_TOPIC))
-    .addHelpText("after", `\nThe command ${NEEDS_UPGRADE}`);
+  addNamed("resume", "resume a paused consumer group", pausing(false)).addOption(
+    topicOption(ONLY_TOPIC),
+  );
   const retrying = addNamed("retry", "retry failing or postponed records immediately", retry);
   orAll(
     withRecord(retrying, { isRequired: false }),
     "all failing records, and all postponed ones too",
-  ).addHelpText(
-    "after",
-    `Dead letters are not retried: use proglog group redrive.\nThe command ${NEEDS_UPGRADE}`,
-  );
+  ).addHelpText("after", "Dead letters are not retried: use proglog group redrive.");
   withRecord(
     addNamed(
       "skip",
@@ -169,7 +164,7 @@ export function define(command: Command, run: Run): void {
     addForLetters("redrive", "redeliver records from a group's dead-letter queue (DLQ)", redrive),
   ).addHelpText(
     "after",
-    `\nWithout --offset, all dead letters are redriven. Workers can keep running.\nEach dead letter is queued behind any existing records with the same key.\n--offset ${NEEDS_UPGRADE}`,
+    "\nWithout --offset, all dead letters are redriven. Workers can keep running.\nEach dead letter is queued behind any existing records with the same key.",
   );
   const discarding = addForLetters(
     "discard",
@@ -178,7 +173,7 @@ export function define(command: Command, run: Run): void {
   );
   orAll(withLetters(discarding), "all dead letters").addHelpText(
     "after",
-    `\nThis cannot be undone. The records stay readable in the DLQ until they are deleted or erased.\nThe command ${NEEDS_UPGRADE}`,
+    "\nThis cannot be undone. The records stay readable in the DLQ until they are deleted or erased.",
   );
 }
 
@@ -397,8 +392,6 @@ async function deleteGroup(
   // Ignore an error here. If it affects the deletion too, the deletion reports it.
   const before = await context.ask("DescribeGroup", { group }).catch(() => undefined);
   if (topic === undefined) await context.ask("DeleteGroup", { group });
-  // Use ResetGroup for a single topic. A 0.2.0 server would ignore a topic passed to DeleteGroup, and delete the
-  // group's offsets for all topics.
   else await context.ask("ResetGroup", { group, topic, to: "none" });
   const offsets = before?.partitions
     .filter((each) => each.committed !== null && (topic ?? each.topic) === each.topic)

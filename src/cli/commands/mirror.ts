@@ -209,8 +209,7 @@ function summarize(
   mirrors: readonly PartitionMirror[],
 ): void {
   const partitions = mirrors.map(({ from, next }, partition) => ({ partition, from, next }));
-  // Also report the first partition's `from` and `next` as top-level JSON fields, because scripts written for earlier
-  // releases expect them there.
+  // The top-level `from` and `next` are those of the first partition.
   const { from, next } = partitions[0] ?? {};
   const copied = mirrors.reduce((sum, each) => sum + each.copied, 0);
   const records = counted(copied, "record");

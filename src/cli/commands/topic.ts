@@ -287,7 +287,7 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   if (policy !== undefined && !hasCompactPolicy(given)) {
     throw invalid(`--compact conflicts with cleanup.policy=${policy}: remove one of them`);
   }
-  // Enable compaction explicitly, because a leader running release 0.2.0 does not add this setting automatically.
+  // Enable compaction explicitly, because the leader does so only if the cleanup policy changes.
   const enabled = { [COMPACTION_ENABLED]: "true" };
   const hasLimit = (settings: TopicSettings): boolean =>
     Object.values(retentionOf(settings)).some((limit) => limit >= 0);

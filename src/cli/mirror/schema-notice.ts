@@ -47,7 +47,7 @@ export function watchSchemas(
 
 /**
  * The schema registry subjects that the topic's records may use: `TOPIC-key`, `TOPIC-value`, and every subject without
- * such a suffix. Returns an empty list if the request fails, as it does if the source runs release 0.3.0.
+ * such a suffix. Returns an empty list if the request fails.
  */
 async function subjectsOf(
   context: Context,

@@ -81,7 +81,7 @@ test("mirror creates the topic with its partitions and settings, and resumes eac
   assert.deepEqual(await contentOf(to), ["a", "d", "bce"]);
 });
 
-test("mirror continues a mirror of partition 0 alone, as release 0.2.0 made it", async (t) => {
+test("mirror continues a mirror of partition 0 alone", async (t) => {
   const { from, to, args } = await pairWith(t, 2);
   await put(from, 0, "a");
   await put(from, 1, "b");

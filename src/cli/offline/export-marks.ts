@@ -7,8 +7,6 @@
  *     {"export":"end"}                                                        its absence shows a truncated file
  *
  * The end mark has `"damaged":true` if the export left out records that it could not read.
- *
- * A mark is neither a record nor a batch, so release 0.2.0 rejects such an export at its first line.
  */
 import {
   checkPartitionCount,

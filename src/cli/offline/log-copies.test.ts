@@ -10,16 +10,19 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
 import { openLog } from "#clients/embedded";
 import type { EmbeddedRecords } from "#clients/embedded";
-import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID, realLogOf } from "#storage/log";
+import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID } from "#storage/log";
 import type { Log } from "#storage/log";
 
 type Json = Record<string, unknown>;
 
 const OPTIONS = { freeBytesMin: 0 };
 
+/** Writes entries like a server, whose first term is 2. */
 function putInto(engine: Log): Put {
-  return (type, payload) => {
-    const { lastTerm: term, nextOffset: baseOffset, lastAppendedAt: appendedAt } = engine;
+  const term = 2;
+  return async (type, payload) => {
+    await engine.saveHardState({ ...engine.hardState, term });
+    const { nextOffset: baseOffset, lastAppendedAt: appendedAt } = engine;
     const index = engine.lastIndex + 1;
     engine.append({ index, term, type, baseOffset, appendedAt, recordCount: 0, payload });
     return engine.sync();
@@ -30,7 +33,7 @@ function putInto(engine: Log): Put {
 async function makeLog(t: TestContext): Promise<string> {
   const dataDir = join(makeFolder(t), "data");
   await using log = await openLog(dataDir, OPTIONS);
-  const engine = realLogOf(log.engine);
+  const engine = log.storage;
   const put = putInto(engine);
   const write = (key: string, value: string) => log.topic("prices").append([{ key, value }]);
   await log.append([{ value: "plain" }]);
@@ -111,9 +114,6 @@ test("openLog does not truncate the entry of a transaction", async (t) => {
   await log.append([{ value: "later" }]);
   const producer = { id: NEW_PRODUCER_ID, epoch: 0 };
   const init = { producer, transactionalId: "x", owner: "", timeoutMs: 1, previous: undefined };
-  await putInto(realLogOf(log.engine))(
-    ENTRY_TYPE.transaction,
-    encodeTransaction({ kind: "init", ...init }),
-  );
+  await putInto(log.storage)(ENTRY_TYPE.transaction, encodeTransaction({ kind: "init", ...init }));
   await assert.rejects(log.truncateBack(1), { code: "CONFIGURATION", message: /transaction/ });
 });

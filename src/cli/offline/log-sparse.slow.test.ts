@@ -14,10 +14,10 @@ import {
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
 import { openDataLog } from "#agent";
-import { SPARSE_LEVEL } from "#base";
+import { BASE_LEVEL, encodeBatch, ENTRY_TYPE, SPARSE_LEVEL } from "#base";
 import { openLog } from "#clients/embedded";
 import type { EmbeddedLog } from "#clients/embedded";
-import { cursorOfMarker, realLogOf, skipBetween } from "#storage/log";
+import { cursorOfMarker, encodeLogStart, skipBetween } from "#storage/log";
 
 type Json = Record<string, unknown>;
 
@@ -31,11 +31,11 @@ const SETTINGS = {
 } as const;
 
 /** `kept` has two readable records, and `default` has the second of two. `before` is a copy from before the merge. */
-async function makeLog(t: TestContext, level = SPARSE_LEVEL) {
+async function makeLog(t: TestContext) {
   const dataDir = join(makeFolder(t), "data");
   const before = join(makeFolder(t), "before");
   await using log = await openLog(dataDir, { ...OPTIONS, reclaimBytesPerSecond: 0 });
-  const rig = rigOf(realLogOf(log.engine), level);
+  const rig = rigOf(log.storage, BASE_LEVEL);
   await log.append([{ value: "removed" }]);
   await log.append([{ value: "plain" }]);
   await addTraffic(rig, 30);
@@ -101,13 +101,13 @@ test("the commands complete an interrupted merge in memory, and change no file",
 
 test("verify takes no record for lost whose removal a follower has yet to get, or that was given up", async (t) => {
   await using source = await openLog((await makeLog(t)).dataDir, OPTIONS);
-  const from = realLogOf(source.engine);
+  const from = source.storage;
   const marker = (await from.entries.markerAfter(1)) ?? assert.fail();
   const verdicts: string[] = [];
   for (const isLost of [false, true]) {
     const dataDir = join(makeFolder(t), "data");
     const follower = await openLog(dataDir, OPTIONS);
-    const log = realLogOf(follower.engine);
+    const log = follower.storage;
     const piece = isLost
       ? await log.truncation.beginSparseSnapshot(1)
       : ((await pieceOf(from, log, 1)) ?? assert.fail());
@@ -134,25 +134,35 @@ for (const [what, level, fate] of [
 ] as const) {
   test(`verify and recover name the gaps of a follower that has ${what}, and not yet their removal`, async (t) => {
     await using leader = await openLog(join(makeFolder(t), "data"), OPTIONS);
-    const source = realLogOf(leader.engine);
+    const source = leader.storage;
     const rig = rigOf(source, level);
-    for (let n = 0; n < 3; n++) await leader.append([{ value: "removed" }]);
+    // The rig writes every entry, because an append through `leader` would raise the feature level.
+    for (let baseOffset = 0; baseOffset < 3; baseOffset++) {
+      const batch = encodeBatch([{ value: Buffer.from("removed") }], {
+        nowMs: 1,
+        baseOffset,
+        leaderEpoch: 1,
+      });
+      rig.put(ENTRY_TYPE.records, batch);
+    }
     rig.produce(undefined, "kept/0");
     for (let n = 0; n < 5; n++) rig.produce(undefined, "busy/0", 1, 500);
     for (let n = 0; n < 40; n++) rig.produce(undefined, "kept/0", 1, 1_000);
     const lastIndex = source.lastIndex;
     for (let n = 0; n < 20; n++) rig.produce(undefined, "kept/0", 1, 1_000);
     rig.removeBefore("busy/0", 5);
-    await leader.truncateFront(3);
+    const start = source.retention.logStartAt(3);
+    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
     await rig.commit();
-    await leader.reclaim();
+    await source.retention.startAt(start);
+    await source.retention.reclaim.run();
     assert.equal(source.entries.isSparseAt(1), level === SPARSE_LEVEL);
 
     const dataDir = join(makeFolder(t), "data");
     {
       await using data = await openDataLog({ ...SETTINGS, dataDir }, { offline: true });
       await data.directory.leaveCluster();
-      const log = realLogOf(data.log);
+      const { log } = data;
       await catchUp(source, log, { lastIndex });
       assert.equal(log.topics.named("busy")?.partitions[0]?.lowestOffset, 0);
     }
@@ -183,13 +193,6 @@ test("openLog reads sparse segments, does not truncate them, and merges nothing 
   await using log = await openLog((await makeLog(t)).dataDir, OPTIONS);
   assert.deepEqual([await offsetsIn(log, "default"), await offsetsIn(log, "kept")], [[1], [0, 3]]);
   await assert.rejects(log.truncateBack(1), { code: "CONFIGURATION", message: /committed/ });
-  let count = 0;
-  for (let index = 1; index <= log.engine.lastIndex; count++) {
-    const [entry = assert.fail()] = await log.engine.readEntries(index, { maxBytes: 1 });
-    assert.ok(entry.index >= index);
-    index = entry.index + 1;
-  }
-  assert.ok(count < 30);
 
   await log.append([{ value: "taken back" }]);
   for (let n = 0; n < 60; n++) await log.topic("busy").append([{ value: "x".repeat(500) }]);
@@ -197,10 +200,4 @@ test("openLog reads sparse segments, does not truncate them, and merges nothing 
   await log.reclaim();
   await log.truncateBack(2);
   assert.deepEqual([await offsetsIn(log, "default"), await offsetsIn(log, "kept")], [[1], [0, 3]]);
-});
-
-test("openLog does not raise the feature level for merges", async (t) => {
-  await using log = await openLog((await makeLog(t, SPARSE_LEVEL - 1)).dataDir, OPTIONS);
-  await log.reclaim();
-  assert.equal(log.engine.control.featureLevel, SPARSE_LEVEL - 1);
 });

@@ -8,13 +8,12 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
 import { openLog } from "#clients/embedded";
 import type { EmbeddedLog } from "#clients/embedded";
-import { realLogOf } from "#storage/log";
 
 /** The records 0 (aborted), 1 and 2 (committed after a record of `default`), and 3 (open). */
 async function makeLog(t: TestContext): Promise<string> {
   const dataDir = join(makeFolder(t), "data");
   await using log = await openLog(dataDir, { freeBytesMin: 0, fsync: false });
-  const rig = new TransactionRig(realLogOf(log.engine));
+  const rig = new TransactionRig(log.storage);
   rig.create("a");
   rig.init("x");
   rig.add("x", "a/0");
@@ -25,7 +24,7 @@ async function makeLog(t: TestContext): Promise<string> {
   await log.append([{ value: "plain" }]);
   rig.end("x", "commit");
   rig.produce("x", "a/0", 1, 1);
-  await log.engine.sync();
+  await log.storage.sync();
   return dataDir;
 }
 

@@ -1,6 +1,6 @@
 /** `proglog log …` on data directories of stopped servers. */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { cpSync, existsSync } from "node:fs";
 import { appendFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import { completeConfig, openDataLog, startAgent } from "#agent";
-import { batchEndOffset, encodeBatch } from "#base";
+import { BASE_LEVEL, batchEndOffset, encodeBatch } from "#base";
 import { connect } from "#clients/node";
 
 type Json = Record<string, unknown>;
@@ -140,10 +140,10 @@ test("dump prints entries, and with --records their records", async (t) => {
     entries.map((_, at) => at + 1),
   );
   const types = new Set(entries.map(({ type }) => type));
-  assert.deepEqual([...types], ["noop", "producer_created", "records"]);
+  assert.deepEqual([...types], ["noop", "feature_level", "producer_created", "records"]);
   const batch = entries.find(({ type }) => type === "records");
   assert.equal(batch?.["base_offset"], 0);
-  assert.equal(batch["producer_id"], 2);
+  assert.equal(batch["producer_id"], 3);
   assert.equal(batch["records"], undefined);
   const full = linesOf((await runCli(["log", "dump", dataDir, "--records"])).stdout);
   const [record] = full.find(({ type }) => type === "records")?.["records"] as Json[];
@@ -201,7 +201,7 @@ test("a record with the time -1, which Kafka clients can send, gets the time of 
   const line = '{"offset":0,"timestamp_ms":-1,"value":"a"}\n';
   for (const [format, input] of [
     ["batches", batch],
-    ["ndjson", line],
+    ["json", line],
   ] as const) {
     const copy = join(makeFolder(t), format);
     const args = ["log", "import", "--data-dir", copy, "--format", format];
@@ -212,6 +212,23 @@ test("a record with the time -1, which Kafka clients can send, gets the time of 
   }
 });
 
+test("import raises a stored log to the base level before its first record", async (t) => {
+  const dataDir = join(makeFolder(t), "data");
+  cpSync(new URL("../../../test/fixtures/format-1/clean", import.meta.url), dataDir, {
+    recursive: true,
+  });
+  const entries = async (): Promise<Json[]> =>
+    linesOf((await runCli(["log", "dump", dataDir])).stdout);
+  const stored = (await entries()).length;
+  const input = '{"value":"a"}\n';
+  const { code, stderr } = await runCli(["log", "import", "--data-dir", dataDir], { input });
+  assert.equal(code, 0, stderr);
+  const added = (await entries()).slice(stored).map(({ type }) => type);
+  assert.deepEqual(added, ["noop", "feature_level", "records"]);
+  await using data = await openDataLog(completeConfig({ dataDir }));
+  assert.equal(data.log.control.featureLevel, BASE_LEVEL);
+});
+
 test("import reads stored batches, and rejects incomplete or damaged ones", async (t) => {
   const dataDir = await makeLog(t);
   const all = await exported(dataDir);
@@ -219,8 +236,11 @@ test("import reads stored batches, and rejects incomplete or damaged ones", asyn
   const held = await openDataLog(completeConfig({ dataDir }));
   const { log } = held;
   const batches: Uint8Array[] = [];
-  for (let at = 0; at < log.syncedOffset;) {
-    const read = await log.readBatches(at, { maxBytes: 1 << 20, limitOffset: log.syncedOffset });
+  for (let at = 0; at < log.entries.syncedOffset;) {
+    const read = await log.records.readBatches(at, {
+      maxBytes: 1 << 20,
+      limitOffset: log.entries.syncedOffset,
+    });
     batches.push(...read);
     at = batchEndOffset(read[read.length - 1] as Uint8Array);
   }

@@ -8,7 +8,6 @@ import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import type { CliResult } from "../../../test/support/server.ts";
-import { readRecordLine } from "#api/codecs";
 import { connect } from "#clients/node";
 import { openLog } from "#clients/embedded";
 import { main } from "../program.ts";
@@ -87,8 +86,6 @@ test("an export says what it has, and what it leaves out", async (t) => {
   assert.equal(whole.stderr, "proglog: exported orders: partitions 0 to 3, 3 records\n");
   const [first = ""] = whole.stdout.split("\n");
   assert.equal(first, TOPIC_LINE);
-  // Release 0.2.0 reads each line like this, so it imports nothing.
-  assert.throws(() => readRecordLine(Buffer.from(first), "line 1"), /unknown field "export"/);
   for (const json of [[], ["--json"]]) {
     const { stderr } = await runCli(["log", "export", dataDir, ...json]);
     assert.match(stderr, /only the default topic, not orders, stock: use --topic or --all-topics/);
@@ -198,7 +195,7 @@ test("an import says that offsets, settings or partitions are not kept", async (
   assert.match(plain.stderr, /"orders" has 4 partitions, .*select one with --partition/);
 });
 
-test("a misspelt setting that release 0.2.0 has stored does not prevent the import", async (t) => {
+test("a misspelt stored setting does not prevent the import", async (t) => {
   const one = await exported(await makeLog(t), "-t", "orders");
   const copy = newDirectory(t);
   const input = one.replace('"retention.ms"', '"retention_ms"');
