@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../../sim/disk/index.ts";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
+import { BASE_LEVEL, ENTRY_TYPE, ProglogError, seededRandom } from "#base";
 import { openDataDirectory } from "../../storage/log/directory/data-directory.ts";
 import { Log } from "../../storage/log/log.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -48,6 +48,30 @@ test("a record is appended and read back", () =>
     assert.equal(decode(record.value), "hello world");
     assert.equal(record.offset, 0);
   }));
+
+test("the feature level is raised by the first write, but not by a read", () =>
+  withLog(async (log) => {
+    const { storage } = log;
+    const state = (): number[] => [storage.control.featureLevel, storage.lastIndex];
+    assert.deepEqual(await valuesOf(log), []);
+    assert.deepEqual(state(), [0, 0]);
+    for (const value of ["a", "b"]) await log.append([{ value }]);
+    assert.deepEqual(state(), [BASE_LEVEL, 3]);
+  }));
+
+test("opening a log reads no sealed segment", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const options = { disk, clock: new ManualClock(), segmentBytesMax: 2_000, freeBytesMin: 0 };
+  const first = await openLog("/data", options);
+  for (let n = 0; n < 10; n++) await first.append([{ value: "x".repeat(1_500) }]);
+  await first.close();
+  const read: string[] = [];
+  disk.onCall = ({ kind, path }) =>
+    void (kind === "read" && path.endsWith(".log") && read.push(path));
+  await using log = await openLog("/data", options);
+  assert.ok(log.storage.entries.segmentCount >= 5);
+  assert.deepEqual(read, []);
+});
 
 test("an append without records is refused with `INVALID_ARGUMENT`", () =>
   withLog(async (log) => {

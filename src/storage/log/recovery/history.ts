@@ -131,15 +131,17 @@ export async function topicsBefore(
  * Returns the highest commit index that can be inferred from the sealed segments, or `known` if that is higher.
  *
  * Recovery must never replay a sparse segment, so the commit index must reach the end of every sparse segment. That is
- * safe, because skip entries replace only committed entries. The `.side` file after a sparse segment normally stores a
- * high enough commit index, but it may be damaged. So this also scans the few segments beyond the stored commit index,
- * to check whether any of them is sparse.
+ * safe, because skip entries replace only committed entries. The `.side` header after a sparse segment stores a high
+ * enough commit index. If a header is lost, this also scans the segments beyond the stored commit index, to check
+ * whether any of them is sparse. In a log that never commits (`openLog`), those are all segments.
  */
 export async function provenCommitIndex(
   sealed: readonly Segment[],
   known: number,
+  hasLostHeader: boolean,
 ): Promise<number> {
   const stored = sealed.reduce((most, { head }) => Math.max(most, head.commitIndex), known);
+  if (!hasLostHeader) return stored;
   for (const segment of sealed.filter(({ end }) => end.index - 1 > stored).reverse()) {
     let isSparse = false as boolean;
     await segment.scan({ onEntry: (entry) => (isSparse = isSkip(entry)) });

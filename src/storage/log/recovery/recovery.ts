@@ -182,11 +182,12 @@ async function recoverFrom(
     await acceptMissingPredecessor(options, sealed[0] ?? active.segment, active);
   }
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
+  const hasLostHeader = chain.some(({ guessed }) => guessed);
   const maySkip =
     active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);
   return {
     ...active,
-    commitIndex: maySkip ? await provenCommitIndex(sealed, known) : known,
+    commitIndex: maySkip ? await provenCommitIndex(sealed, known, hasLostHeader) : known,
     stateFile: kept,
     segments: [...sealed, active.segment],
     end: active.segment.end,
