@@ -472,7 +472,7 @@ test("a server that has not joined yet does not show its former self as a voter"
 
 for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
   test(
-    `a leader that joined without a pack of ${lost} refuses them, and an older server continues`,
+    `a leader that joined without a pack of ${lost} refuses them, and a server that has the pack continues`,
     { timeout: 60_000 },
     async (t) => {
       const hourMs = 3_600_000;

@@ -5,9 +5,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { restoreDataDirectory } from "../../src/agent/archive/restore.ts";
-import { openDataLog } from "../../src/agent/data-log.ts";
+import { offlineSettings, openDataLog } from "../../src/agent/data-log.ts";
 import { startAgent } from "../../src/agent/index.ts";
 import type { Agent, AgentConfig } from "../../src/agent/index.ts";
+import { BASE_LEVEL } from "../../src/base/index.ts";
 import { logSource, openStore, runBackup, verifyArchive } from "../../src/storage/archive/index.ts";
 import type { ObjectStore } from "../../src/storage/archive/index.ts";
 import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
@@ -101,6 +102,17 @@ test("a backup of a directory of release 0.1.0 restores whole", async (t) => {
   await using original = await start(dataDir);
   assert.ok(restored.commitLog.highWatermark > restored.commitLog.lowestOffset);
   assert.deepEqual(await stateOf(restored), await stateOf(original));
+});
+
+test("a restore raises the log to the base level, and a backup does not", async (t) => {
+  const source = copyOf(t, "format-1", "killed");
+  const dataDir = join(makeFolder(t), "restored");
+  await restoreDataDirectory({ store: await backUp(source), dataDir });
+  const levelOf = async (directory: string): Promise<number> => {
+    await using data = await openDataLog(offlineSettings(directory), { offline: true });
+    return data.log.control.featureLevel;
+  };
+  assert.deepEqual([await levelOf(source), await levelOf(dataDir)], [0, BASE_LEVEL]);
 });
 
 test("a directory of release 0.1.0 is whole after a merge, and so is its backup", async (t) => {

@@ -4,7 +4,6 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { Agent } from "../../src/agent/index.ts";
-import { SPARSE_LEVEL } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { readArchive } from "../../src/storage/archive/index.ts";
 import { isSparse, keyOf } from "../../src/storage/archive/packs/row.ts";
@@ -39,7 +38,6 @@ test("backups, a first upload and all restores have the live records of a merged
     if (value === ORDERS[0]) await succeeds(["backup", backup], env);
   }
   await client.deleteTopic("busy");
-  assert.equal(await first.replica.levels.raise(SPARSE_LEVEL), true);
   await append(first, ".".repeat(20_000), ".".repeat(20_000), "last");
   await first.replica.log.retention.reclaim.run();
   assert.equal(first.replica.log.entries.isSparseAt(1), true);

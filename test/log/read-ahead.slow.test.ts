@@ -107,7 +107,10 @@ test("a segment that cannot be read ahead is read again", async () => {
     disk.inject({ kind: "read", path: ".log", nth: 20 }, { flipBit: 40 }),
   ];
   assert.deepEqual(await read(log), ALL);
-  for (const { hits } of failures) assert.equal(hits, 1);
+  assert.deepEqual(
+    failures.map(({ hits }) => hits),
+    [1, 1, 1],
+  );
 });
 
 test("a repeated search for a segment reads no `.side` file, unless the first one was misled", async () => {

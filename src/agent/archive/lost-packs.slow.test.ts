@@ -10,12 +10,10 @@ import { makeFolder } from "../../../test/support/program.ts";
 import {
   batchEndOffset,
   below,
-  ENTRY_TYPE,
   hasCode,
   isMarkerBatch,
   ProglogError,
   seededRandom,
-  SPARSE_LEVEL,
   withFetches,
 } from "#base";
 import { rebuildHead } from "#storage/archive";
@@ -341,10 +339,6 @@ test("giving up the lost packs of a restore changes no answer, also if the last 
         ),
       );
     const before = await contents();
-    const { lastIndex, lastTerm: term, nextOffset: baseOffset, lastAppendedAt: appendedAt } = log;
-    const level = { type: ENTRY_TYPE.featureLevel, payload: Uint8Array.of(SPARSE_LEVEL, 0, 0, 0) };
-    log.append({ ...level, index: lastIndex + 1, term, baseOffset, appendedAt, recordCount: 0 });
-    await log.sync();
     log.setCommitIndex(log.lastIndex);
     const read = (): Promise<undefined> => Promise.resolve(undefined);
     log.tiering.copyLostFrom({ exist: () => false, haveLeader: () => true, read });

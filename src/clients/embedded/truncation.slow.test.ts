@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { FaultDisk } from "../../../sim/disk/index.ts";
 import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
 import { encodeRemovals } from "#storage/log";
+import { segmentPath } from "../../storage/log/segment/segment-files.ts";
 import { type EmbeddedLog, openLog } from "./open-log.ts";
 
 const DELETIONS = "/data/logs/default/deletions.side";
@@ -30,6 +31,17 @@ async function assertStillDeleted(log: EmbeddedLog) {
   assert.deepEqual([log.topics().includes("deleted"), log.lowestOffset], [false, 2]);
   assert.equal((await log.read(SECRET)).value?.length ?? 0, 0);
 }
+
+test("a log that no server has used can be truncated before a damaged record", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await using log = await open(disk);
+  for (const value of ["kept", "removed", "damaged"]) await log.append([{ value }]);
+  const path = segmentPath("/data/logs/default", 1, "log");
+  disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf("damaged"));
+  await assert.rejects(log.read(2), { code: "DATA_LOSS" });
+  await log.truncateBack(1);
+  assert.equal(log.nextOffset, 1);
+});
 
 test("a read during a truncation sees neither deleted data nor damage", async () => {
   const { disk, log } = await withDeletions();

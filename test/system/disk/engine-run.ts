@@ -5,9 +5,8 @@ import { once } from "node:events";
 import { closeSync, openSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { decodeBatch, ENTRY_TYPE, SPARSE_LEVEL } from "../../../src/base/index.ts";
+import { decodeBatch } from "../../../src/base/index.ts";
 import { openLog } from "../../../src/clients/embedded/index.ts";
-import { Log } from "../../../src/storage/log/index.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { engineProgram } from "./engine-program.ts";
 import { valueOf } from "./engine-value.ts";
@@ -96,22 +95,9 @@ export class EngineRun {
     assert.ok(kept >= this.#keptCount, "every acknowledged record of the topic exists");
   }
 
-  /** Creates the log with the feature level that allows merges, as the leader of a server would raise it. */
-  async allowMerges(): Promise<void> {
+  /** Makes the program commit its entries, as a server does. Only committed segments are merged. */
+  allowMerges(): void {
     this.#commits = true;
-    await (await openLog(this.directory, { freeBytesMin: 0 })).close();
-    await using log = await Log.open({ directory: this.#segments, freeBytesMin: 0 });
-    const { lastIndex, lastTerm, nextOffset: baseOffset, lastAppendedAt: appendedAt } = log;
-    const level = { type: ENTRY_TYPE.featureLevel, payload: Uint8Array.of(SPARSE_LEVEL, 0, 0, 0) };
-    log.append({
-      index: lastIndex + 1,
-      term: Math.max(1, lastTerm),
-      baseOffset,
-      appendedAt,
-      recordCount: 0,
-      ...level,
-    });
-    await log.sync();
   }
 
   /** The step that a merge has reached, by its file; undefined if none is running. */

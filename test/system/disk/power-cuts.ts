@@ -94,7 +94,7 @@ export async function cutPower(seed: number, cuts: number, duringMerges = false)
   const random = seededRandom(seed);
   using image = new Image();
   const run = new EngineRun(join(image.point, "data"), join(image.outside, "said"));
-  if (duringMerges) await run.allowMerges();
+  if (duringMerges) run.allowMerges();
   // On a busy machine, the process appends little between two cuts, so further cuts follow.
   const hasTooFewRecords = (): boolean => run.acknowledged <= RECORDS_PER_CUT_MIN * cuts;
   for (let cut = 1; cut <= cuts || (hasTooFewRecords() && cut <= cuts + EXTRA_CUTS_MAX); cut++) {

@@ -36,6 +36,24 @@ test("a new log takes packs as cold segments, all or none, and then keeps its in
   assert.deepEqual(await valuesOf(await open(disk), GROUPS_TOPIC), content[3]);
 });
 
+test("a new log without tiering fetches its last pack before it has an entry of its own", async () => {
+  const { log, source, content } = await archived(22);
+  const end = log.lastIndex + 1;
+  const packs = [await source.pack(log, 1, 30), await source.pack(log, 30, end)];
+  const marker = await log.entries.committed.stateAt(end, noSideState);
+  const disk = await newDisk();
+  const joined = await open(disk, source, 0);
+  await joined.truncation.resetCold(packs, marker);
+  const crashes = await crashesIn(disk, () => settle(joined));
+  assert.equal(joined.tiering.status.coldSegments, 0);
+  for (const crashed of crashes) {
+    await using again = await open(crashed, source, 0);
+    await settle(again);
+    assert.deepEqual([again.lastIndex, await contentOf(again)], [end - 1, content]);
+  }
+  assert.deepEqual(await contentOf(await open(disk.kill())), content);
+});
+
 for (const [error, code] of [
   ["ENOSPC", "RESOURCE_EXHAUSTED"],
   ["EIO", "STORAGE_FAILED"],

@@ -191,14 +191,13 @@ test("the content of an erased record leaves the disk, also if its topic is dele
   assert.equal(timesOnDisk(directory, "secret"), 0);
 });
 
-test("an erasure survives a truncation that removes the first entry about topics", async (t) => {
+test("an erasure survives a truncation that removes its entry", async (t) => {
   const directory = makeFolder(t);
   await using log = await openLog(directory, { freeBytesMin: 0, reclaimBytesPerSecond: 0 });
   for (const value of ["secret", "b"]) await log.append([{ value: bytes(value) }]);
   await log.erase(0);
   await log.append([{ value: bytes("c") }]);
   await log.truncateBack(1);
-  assert.equal(log.storage.control.featureLevel, 1);
   await log.storage.retention.reclaim.run();
   assert.equal(timesOnDisk(directory, "secret"), 0);
 });
