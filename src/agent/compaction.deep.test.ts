@@ -6,15 +6,9 @@ import { asSnappy, compressed, packed, withCount } from "../../test/support/comp
 import { COMPACT_AT_ONCE } from "../cluster/replica/testing/compacted.ts";
 import { hearing } from "../../test/support/heard.ts";
 import { runCli, startServer } from "../../test/support/server.ts";
-import {
-  BATCH_CODEC,
-  BATCH_OVERHEAD_BYTES,
-  batchCodec,
-  encodeBatch,
-  FEATURE_LEVEL_MAX,
-  LARGE_RECORDS_LEVEL,
-} from "#base";
+import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, batchCodec, encodeBatch } from "#base";
 import type { RecordInput } from "#base";
+import { recordsAt } from "#cluster/replica";
 import { openBatch } from "#storage/compression";
 
 const TO = { topic: "prices", partition: 0 };
@@ -30,24 +24,19 @@ const plain = (...keys: string[]): Uint8Array =>
   );
 
 /** A server that compacts these batches by itself. */
-async function compacting(
-  t: TestContext,
-  batches: readonly Uint8Array[],
-  featureLevelMax = FEATURE_LEVEL_MAX,
-) {
+async function compacting(t: TestContext, batches: readonly Uint8Array[]) {
   const heard = hearing();
   const settings = {
     compactionInterval: 10,
     compactionBytesPerSecond: 0,
     healthPort: "auto",
-    featureLevelMax,
   } as const;
   const agent = await startServer(t, settings, { observer: heard.observer });
   const { replica } = agent;
-  await replica.changeTopic({ kind: "create", name: TO.topic });
-  for (const batch of batches) await replica.appendBatch(batch, { to: TO });
-  await replica.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE });
-  const records = replica.recordsAt(TO) ?? assert.fail();
+  await replica.appends.changeTopic({ kind: "create", name: TO.topic });
+  for (const batch of batches) await replica.appends.appendBatch(batch, { to: TO });
+  await replica.appends.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE });
+  const records = recordsAt(replica, TO) ?? assert.fail();
   const copy = async (): Promise<{ offsets: number[]; codecs: number[] }> => {
     const read = await records.readBatches(0, {
       maxBytes: 1e7,
@@ -91,27 +80,21 @@ test("rounds end before a batch that cannot be decoded, until it is erased", asy
   assert.equal(fields["code"], "CORRUPT_BATCH");
   assert.match(String(fields["reason"]), / at offset 2 until /);
   assert.deepEqual((await copy()).offsets, [1]);
-  await agent.replica.eraseRecords(TO, { from: 2, to: 5 });
+  await agent.replica.eraser.eraseRecords(TO, { from: 2, to: 5 });
   await compactedTo(6);
   assert.deepEqual((await copy()).offsets, [5]);
 });
 
-test("a record above the size of a batch is copied if gzip makes it fit, or if the level can rise", async (t) => {
+test("a record above the size of a batch is copied", async (t) => {
   // These repetitions are within the window of lz4, and beyond that of gzip.
   const repeated = Buffer.alloc(2_200_000, randomBytes(40_000));
   const batches = [
     packed([record("a"), record("a", Buffer.alloc(3_000_000))]),
     packed([record("a", repeated)]),
   ];
-  const held = await compacting(t, batches, LARGE_RECORDS_LEVEL - 1);
-  const { fields } = await held.heard.told("compaction.stopped");
-  assert.equal(fields["code"], "BATCH_TOO_LARGE");
-  assert.deepEqual((await held.copy()).offsets, [1]);
-
-  const { agent, copy, compactedTo } = await compacting(t, batches);
+  const { copy, compactedTo } = await compacting(t, batches);
   await compactedTo(3);
   assert.deepEqual((await copy()).offsets, [2]);
-  assert.equal(agent.replica.featureLevel, LARGE_RECORDS_LEVEL);
 });
 
 test("small changes do not copy a large topic again, and the topic is shown as behind", async (t) => {
@@ -121,21 +104,21 @@ test("small changes do not copy a large topic again, and the topic is shown as b
   const { replica, rpcAddress } = agent;
   const append = async (...keys: string[]): Promise<void> => {
     const records = keys.map((key) => record(key, randomBytes(500_000)));
-    await replica.appendBatch(encodeBatch(records, { nowMs: 1 }), { to: TO });
+    await replica.appends.appendBatch(encodeBatch(records, { nowMs: 1 }), { to: TO });
   };
   const compactedTo = (offset: number) =>
     heard.told("compaction.finished", (fields) => fields["end_offset"] === offset);
   const cli = (...words: string[]) => runCli([...words, "--address", rpcAddress]);
-  await replica.changeTopic({ kind: "create", name: TO.topic });
+  await replica.appends.changeTopic({ kind: "create", name: TO.topic });
   await append("a", "a", "b");
   await append("c", "d");
-  await replica.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE });
+  await replica.appends.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE });
   await compactedTo(5);
 
-  await replica.appendBatch(plain("a"), { to: TO });
+  await replica.appends.appendBatch(plain("a"), { to: TO });
   await heard.told("compaction.deferred", (fields) => fields["topic"] === TO.topic);
   await replica.compaction.look();
-  assert.equal(replica.recordsAt(TO)?.ownLowestOffset, 5);
+  assert.equal(recordsAt(replica, TO)?.ownLowestOffset, 5);
   assert.match(
     (await cli("topic", "describe", TO.topic)).stdout,
     /overdue \(max.compaction.lag.ms\)/,

@@ -3,8 +3,7 @@
  * the only kind so far. All logic that maps derived topics to their sources is in this file.
  *
  * A derived topic's name contains its source's name. So the source can be determined even after it or the consumer
- * group is deleted, and for topics created by 0.3.0. Further metadata is stored in topic settings, which older servers
- * preserve and ignore.
+ * group is deleted. Further metadata is stored in topic settings.
  */
 import { hashBytes } from "./consumer/hash.ts";
 import { rejected } from "./errors.ts";
@@ -66,7 +65,7 @@ export function isDerivedName(name: string): boolean {
  * and so on. These topics may no longer exist.
  *
  * Any topic named like a dead-letter topic is assumed to have a source, even if a client created it. The topic's
- * settings cannot rule that out, because 0.3.0 leaders and mirrors append dead letters without updating the settings.
+ * settings cannot rule that out, because mirrors append dead letters without updating the settings.
  * Clients can also append their own records to such a topic, so only a record's headers show whether it was copied from
  * a source.
  */
@@ -162,7 +161,7 @@ export function settingsOfClient(
     throw rejected(message);
   }
   // Ignore attempts to change or remove internal settings. Tools make such attempts by accident: they write back the
-  // settings that an older server returned, or remove every setting that they do not recognize.
+  // settings that they have read, or remove every setting that they do not recognize.
   const isKept = (setting: string): boolean =>
     setting.startsWith(DERIVED_NOTE) || (isDerived && setting === SOURCES_SETTING);
   const settings = Object.fromEntries(Object.entries(given).filter(([each]) => !isKept(each)));
@@ -190,7 +189,7 @@ export function notesOfCreation(owner: string, nowMs: number): TopicSettings {
 
 /**
  * Returns the authenticated client on whose behalf the server created the topic. Returns undefined if the topic was
- * created directly by a client, or by an older server.
+ * created directly by a client, or its stored settings name no owner.
  */
 export function ownerOfDerived(settings: TopicSettings): string | undefined {
   return CREATED in settings ? (settings[OWNER] ?? "") : undefined;
@@ -205,16 +204,14 @@ export interface Expiry {
   readonly keptMs: number;
   /**
    * The Raft term in which a leader last verified that the consumer group does not exist. The expiry deletes records
-   * only while this is the current term, so each new leader must verify that again. In between, a 0.3.0 leader may have
-   * recreated the group without cancelling the expiry.
+   * only while this is the current term, so each new leader must verify that again.
    */
   readonly term: number;
 }
 
 /**
- * Encodes a dead-letter topic's expiry as an internal topic setting. The expiry must end if the consumer group is
- * recreated. It is not stored as `retention.ms`, because a 0.3.0 leader would leave that setting in place and keep
- * deleting the recreated group's dead letters.
+ * Encodes a dead-letter topic's expiry as an internal topic setting. It is not stored as `retention.ms`,
+ * because it must end if the consumer group is recreated.
  */
 export function settingsOfExpiry({ atMs, keptMs, term }: Expiry): TopicSettings {
   return { [EXPIRY]: `${atMs},${keptMs},${term}` };

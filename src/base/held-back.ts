@@ -38,8 +38,8 @@ export interface PartitionEnds {
   readonly next: number;
   readonly stable?: number | undefined;
   /**
-   * The offset after the last record that is neither aborted nor in an open transaction. 0.3.0 servers do not send it,
-   * and the client must then assume that committed records extend up to `next`.
+   * The offset after the last record that is neither aborted nor in an open transaction. If it is absent,
+   * the client must assume that committed records extend up to `next`.
    */
   readonly visibleEnd?: number | undefined;
 }

@@ -18,10 +18,7 @@ export const entryPayloadBytesMax: number = batchBytesMax + 1 * MiB;
  * the headers that identify a dead letter's original record.
  */
 export const batchSlackBytes: number = 64 * KiB;
-/**
- * The higher size limits for large records. They apply to topics that raise `max.message.bytes`, and to logs that have
- * reached the feature level `LARGE_RECORDS_LEVEL`.
- */
+/** The higher size limits for large records. They apply to topics that raise `max.message.bytes`. */
 export const largeRecordBytesMax: number = 16 * MiB;
 export const largeBatchBytesMax: number = largeRecordBytesMax + batchSlackBytes;
 export const largeEntryBytesMax: number = 24 * MiB;
@@ -211,10 +208,7 @@ export const warningsMax = 1_000;
 /** The maximum combined size of a gossip user event's name and payload. */
 export const gossipEventBytesMax = 512;
 
-/**
- * The maximum total size of the entries in one message between replicas. Old server versions, which predate topics,
- * reject larger messages. So those servers are never sent an entry that exceeds this size by itself.
- */
+/** The maximum total size of the entries in one message between replicas. A larger entry is sent alone. */
 export const peerEntriesBytesMax: number = 8 * MiB;
 /** The maximum size of a replica-to-replica frame, which carries either entries or a snapshot of the log's state. */
 export const peerFrameBytesMax: number = 48 * MiB;

@@ -15,7 +15,7 @@ export function isUnlimited(value: unknown): boolean {
   return value.trim().toLowerCase() === "unlimited";
 }
 
-/** Replaces `unlimited` with -1 in the retention settings, so that a leader running release 0.3.0 accepts them. */
+/** Replaces `unlimited` with -1 in the retention settings, as Kafka spells it. */
 export function withNumericRetention<Value extends string | null>(
   settings: Readonly<Record<string, Value>>,
 ): Record<string, Value | string> {

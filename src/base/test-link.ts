@@ -34,7 +34,7 @@ export interface LinkedWorker {
   isPaused?(): boolean;
   /** Whether an `onDead` callback is running, or may be about to. */
   hasFollowUps?(): boolean;
-  /** True if the worker has no `onError` listener. Clients before release 0.7.0 omit this field and `hasResults`. */
+  /** True if the worker has no `onError` listener. */
   readonly lacksOnError?: boolean;
   /** True for the worker of a `client.queue()`. */
   readonly isOfQueue?: boolean;
@@ -63,11 +63,10 @@ export interface LinkedTable {
 export interface LinkedServer {
   readonly resets: number;
   readonly workers: Set<LinkedWorker>;
-  /** `tables` and `onThrown` are absent on a 0.5.0 server. */
   readonly tables?: Set<LinkedTable>;
   /** Called with what a handler has thrown. */
   readonly onThrown?: (thrown: unknown) => void;
-  /** Receives worker errors that no `onError` listener has handled. Test servers before 0.7.0 lack this callback. */
+  /** Receives worker errors that no `onError` listener has handled. */
   readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
   /** Returns the test server's time, if it has a manual clock or `fakeDate`. proglog's own code sees the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;

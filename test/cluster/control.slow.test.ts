@@ -58,15 +58,16 @@ describe("a cluster and its operator", () => {
     assert.match(shown.stdout, /leads in term \d+\ndefault has offsets 0 to 9,/);
     assert.match(shown.stdout, /\nname +replica id +rpc address +role +leads/);
 
-    const set = await cluster(follower, "set", "--retention-bytes", "1GiB", "--retention-ms", "7d");
+    const set = await cluster(follower, "set", "--retention-bytes", "1GiB", "--retention", "7d");
     assert.deepEqual(set.json, { retention_bytes: 2 ** 30, retention_ms: 7 * 86_400_000 });
-    const partly = await cluster(follower, "set", "--retention-ms", "0");
+    const partly = await cluster(follower, "set", "--retention", "unlimited");
     assert.deepEqual(partly.json, { retention_bytes: 2 ** 30, retention_ms: 0 });
     await until(
-      () => servers.agents.every(({ replica }) => replica.retention.retentionBytes === 2 ** 30),
+      () =>
+        servers.agents.every(({ replica }) => replica.retention.rule.retentionBytes === 2 ** 30),
       "a server has another retention",
     );
-    assert.equal((await cluster(follower, "set", "--retention-ms", "soon")).code, 2);
+    assert.equal((await cluster(follower, "set", "--retention", "soon")).code, 2);
 
     assert.equal((await cluster(follower, "delete-before", "soon")).code, 2);
     const deleted = await cluster(follower, "delete-before", "4");

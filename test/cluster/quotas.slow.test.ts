@@ -1,4 +1,4 @@
-/** The stored client quotas beside restarts, replaced servers, retention, backups and feature levels. */
+/** The stored client quotas beside restarts, replaced servers, retention and backups. */
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -6,20 +6,18 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { QuotaStore } from "../../src/agent/clients/quota-store.ts";
 import type { Agent } from "../../src/agent/index.ts";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { limits, ProglogError, QUOTAS_TOPIC } from "../../src/base/index.ts";
 import type { ClientQuota } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/browser/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
+import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
 import { ReplicaPartition } from "../../src/cluster/replica/replica-partition.ts";
-import { ALTER_CLIENT_QUOTAS } from "../../src/protocols/kafka/messages/index.ts";
 import { ClientTable } from "../../src/server/service/index.ts";
 import { realDisk } from "../../src/storage/log/index.ts";
 import type { Disk } from "../../src/storage/log/index.ts";
 import { usageOf } from "../support/client-usage.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
 import { hurryRetention } from "../support/hurry-retention.ts";
-import { KafkaClient } from "../support/kafka-client.ts";
 import { runCli } from "../support/server.ts";
 
 const settings = { fsync: "relaxed" } as const;
@@ -67,7 +65,7 @@ test("every server enforces the quotas, also after it was down, or joins with an
     at(follower).setQuota({ clientId: "app", producerByteRate: 1 }),
     at(other).setQuota({ defaultClientId: true, producerByteRate: 1e9 }),
   ]);
-  await replicaBehind(follower.replica).readBarrier();
+  await follower.replica.readBarrier();
   const { clients, servers } = await at(follower).clients();
   assert.equal(clients[0]?.producerByteRate, 1);
   for (const agent of cluster.agents) await enforces(agent, 1);
@@ -105,8 +103,9 @@ test("quotas outlive compaction and total retention, and are restored from a bac
     await at(first).setQuota({ clientId: "app", producerByteRate: rate });
   }
   const stored = first.replica.topicTable.named(QUOTAS_TOPIC)?.partitions[0] ?? assert.fail();
+  const change = { kind: "set", name: QUOTAS_TOPIC, settings: COMPACT_AT_ONCE } as const;
+  await first.replica.appends.changeTopic({ ...change, isOfServer: true });
   await until(async () => {
-    first.replica.compaction.relocate(stored);
     await first.replica.compaction.look();
     return stored.lastRound !== undefined;
   }, "the quotas are not compacted");
@@ -127,32 +126,12 @@ test("quotas outlive compaction and total retention, and are restored from a bac
   assert.equal(rateAt(await cluster.start(0)), 3);
 });
 
-test("only a stored quota raises the feature level, and feature-level-max prevents it", async (t) => {
-  const cluster = await startCluster(t, 1, {
-    settings: { ...settings, kafkaPort: "auto", featureLevelMax: 7 },
-  });
-  const held = await cluster.untilLed();
-  const quota = { user: "ann", producerByteRate: 1 };
-  await assert.rejects(at(held).setQuota(quota), /--feature-level-max is lower/);
-  using kafka = await KafkaClient.open(held.kafkaAddress ?? "");
-  const { entries } = await kafka.ask(ALTER_CLIENT_QUOTAS, 1, {
-    entries: [
-      {
-        entity: [{ entityType: "user", entityName: "ann" }],
-        ops: [{ key: "producer_byte_rate", value: 1, remove: false }],
-      },
-    ],
-  });
-  assert.equal(entries[0]?.errorCode, 44);
-  await held.close();
-
-  const agent = await cluster.start(0, { featureLevelMax: 8 });
-  await setAll(agent, [quota], true);
+test("validating or deleting a quota stores nothing", async (t) => {
+  const agent = await (await startCluster(t, 1, { settings })).untilLed();
+  await setAll(agent, [{ user: "ann", producerByteRate: 1 }], true);
   await at(agent).deleteQuota({ user: "ann" });
-  assert.ok(((await at(agent).status()).featureLevel ?? 0) < 8);
   assert.deepEqual(await at(agent).quotas(), []);
-  await setAll(agent, [quota]);
-  assert.equal((await at(agent).status()).featureLevel, 8);
+  assert.equal(agent.replica.topicTable.named(QUOTAS_TOPIC), undefined);
 });
 
 test("the first quota can be set while the disk is too full for records", async (t) => {

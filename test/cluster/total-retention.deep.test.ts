@@ -5,21 +5,16 @@ import { join } from "node:path";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
 import type { Agent } from "../../src/agent/index.ts";
-import { replicaBehind } from "../../src/agent/released/replica.ts";
-import { SPARSE_LEVEL, systemClock } from "../../src/base/index.ts";
+import { systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { hurryRetention } from "../support/hurry-retention.ts";
 import { runCli } from "../support/server.ts";
 
 const SEGMENT_BYTES = 16 * 1024;
 const TOTAL_BYTES = 8 * SEGMENT_BYTES;
-/** Without merges, the records that outlast the limit are written again at the end of the log. */
-const WITHOUT_MERGES = {
-  segmentBytes: SEGMENT_BYTES,
-  retentionTotalBytes: TOTAL_BYTES,
-  featureLevelMax: SPARSE_LEVEL - 1,
-};
+const LIMITED = { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES };
 const value = new Uint8Array(4_000);
 
 function bytesOnDisk({ dataDir }: Agent): number {
@@ -30,9 +25,25 @@ function bytesOnDisk({ dataDir }: Agent): number {
   return stores.reduce((sum, name) => sum + sizeOf(name), 0);
 }
 
-function firstIndexOf({ dataDir }: Agent): number {
-  const names = readdirSync(join(dataDir, "logs", "default"));
-  return Math.min(...names.flatMap((name) => parseInt(name) || []));
+/** Waits until the records of `default` before `offset` are deleted, and the disk is within `slackBytes` of the limit. */
+function untilCut(agent: Agent, offset: number, slackBytes = SEGMENT_BYTES / 4): Promise<void> {
+  const { log, partitions } = agent.replica;
+  return until(
+    async () => {
+      await log.retention.reclaim.run();
+      const isCut = partitions.default.lowestOffset > offset;
+      return isCut && bytesOnDisk(agent) <= TOTAL_BYTES + slackBytes;
+    },
+    () => `the disk has ${bytesOnDisk(agent)} bytes`,
+    20_000,
+  );
+}
+
+/** Appends more than the limit, so that all earlier records are due for deletion. */
+async function fill(leader: Agent): Promise<void> {
+  const { highWatermark } = leader.commitLog;
+  for (let at = 0; at < 50; at++) await leader.replica.appends.append({ value });
+  await untilCut(leader, highWatermark);
 }
 
 /** The group `billing` commits the first record of `quiet`, and leaves. */
@@ -49,38 +60,33 @@ async function consumeFirstRecord({ kafkaAddress = "" }: Agent): Promise<void> {
 test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {
   hurryRetention(t);
   const servers = await startCluster(t, 3, {
-    settings: { ...WITHOUT_MERGES, kafkaGroupDelay: 0 },
+    settings: { ...LIMITED, kafkaGroupDelay: 0 },
     // The fourth one has no coordinator for members.
     settingsFor: (at) => ({ kafkaPort: at < 3 ? "auto" : 0 }),
   });
   let leader = await servers.untilLed();
   const settings = { "retention.ms": "-1", team: "shop" };
-  await leader.replica.changeTopic({ kind: "create", name: "quiet", settings });
-  await leader.replica.changeTopic({ kind: "create", name: "busy", partitions: 2 });
-  const { id, epoch } = await leader.replica.createProducer("p");
+  await leader.replica.appends.changeTopic({ kind: "create", name: "quiet", settings });
+  await leader.replica.appends.changeTopic({ kind: "create", name: "busy", partitions: 2 });
+  const { id, epoch } = await leader.replica.appends.createProducer("p");
   const stamped = async (sequence: number): Promise<number> => {
     const options = { to: { topic: "quiet", partition: 0 }, stamp: { id, epoch, sequence } };
-    return (await leader.replica.append({ value }, options)).baseOffset;
+    return (await leader.replica.appends.append({ value }, options)).baseOffset;
   };
   await stamped(0);
   await consumeFirstRecord(leader);
 
-  // The second round meets the copy of the groups that the first one has written.
+  // The second round meets the segments that the first one has merged.
   for (let round = 0; round < 2; round++) {
-    const roundIndex = leader.replica.status.lastIndex;
+    const { highWatermark } = leader.commitLog;
     for (let at = 0; at < 30; at++) {
-      await leader.replica.append({ value });
-      await leader.replica.append({ value }, { to: { topic: "busy", partition: at % 2 } });
+      await leader.replica.appends.append({ value });
+      await leader.replica.appends.append({ value }, { to: { topic: "busy", partition: at % 2 } });
     }
-    // Followers have other segment boundaries.
-    const isSmall = (agent: Agent): boolean =>
-      bytesOnDisk(agent) <= TOTAL_BYTES + (agent === leader ? 0 : 2 * SEGMENT_BYTES);
-    await until(
-      () => servers.agents.every((agent) => isSmall(agent) && firstIndexOf(agent) > roundIndex),
-      () =>
-        `the disks have ${servers.agents.map(bytesOnDisk).join()} bytes from ${servers.agents.map(firstIndexOf).join()}`,
-      20_000,
-    );
+    for (const agent of servers.agents) {
+      // Followers have other segment boundaries.
+      await untilCut(agent, highWatermark, agent === leader ? undefined : 2 * SEGMENT_BYTES);
+    }
   }
   assert.ok(
     bytesOnDisk(leader) > TOTAL_BYTES - 2 * SEGMENT_BYTES,
@@ -100,11 +106,14 @@ test("the oldest records of all topics leave the disks; groups, topics and produ
   const group = await runCli(["group", "describe", "billing", ...address]);
   assert.match(group.stdout, /^quiet +0 +1 +2 +1/m, group.stderr);
   for (const partition of [0, 1]) {
-    const records = leader.replica.recordsAt({ topic: "busy", partition }) ?? assert.fail();
+    const records = recordsAt(leader.replica, { topic: "busy", partition }) ?? assert.fail();
     assert.ok(records.lowestOffset > 15 && records.lowestOffset < 30);
-    assert.ok((await leader.replica.read(records.lowestOffset, 1, undefined, records)).length > 0);
+    assert.ok((await leader.replica.reader(records).read(records.lowestOffset, 1)).length > 0);
   }
-  assert.ok(leader.replica.lowestOffset > 30 && leader.replica.lowestOffset < 60);
+  assert.ok(
+    leader.replica.partitions.default.lowestOffset > 30 &&
+      leader.replica.partitions.default.lowestOffset < 60,
+  );
   const status = await runCli(["cluster", "status", ...address]);
   assert.match(
     status.stdout,
@@ -115,39 +124,35 @@ test("the oldest records of all topics leave the disks; groups, topics and produ
 test("a quiet compacted topic keeps its keys, and does not keep the old segments", async (t) => {
   hurryRetention(t);
   const servers = await startCluster(t, 1, {
-    settings: { ...WITHOUT_MERGES, compactionInterval: 20 },
+    settings: { ...LIMITED, compactionInterval: 20 },
   });
   const leader = await servers.untilLed();
   const { replica } = leader;
   for (const name of ["compact", "compact,delete"]) {
     const topic = name.replace(",", "-");
     const settings = { "cleanup.policy": name };
-    await replica.changeTopic({ kind: "create", name: topic, settings });
+    await replica.appends.changeTopic({ kind: "create", name: topic, settings });
     for (const [at, key] of ["a", "b", "a"].entries()) {
       const record = { key: Buffer.from(key), value: Buffer.from(`${key}${at}`) };
-      await replica.append(record, { to: { topic, partition: 0 } });
+      await replica.appends.append(record, { to: { topic, partition: 0 } });
     }
   }
-  // The second time, there is only a copy to move.
-  for (let round = 0; round < 2; round++) {
-    const { lastIndex } = replica.status;
-    for (let at = 0; at < 50; at++) await replica.append({ value });
-    await until(() => firstIndexOf(leader) > lastIndex, "the old segments stay", 20_000);
-  }
+  await fill(leader);
+  await fill(leader);
   await using client = connect(leader.rpcAddress);
   const valuesOf = async (topic: string): Promise<string[]> => {
     const values: string[] = [];
     for await (const record of client.topic(topic).records()) values.push(record.text());
     return values;
   };
-  assert.deepEqual(await valuesOf("compact"), ["b1", "a2"]);
+  assert.deepEqual(await valuesOf("compact"), ["a0", "b1", "a2"]);
   assert.deepEqual(await valuesOf("compact-delete"), []);
 });
 
 test("pending records and dedupeIds stay, and do not keep the old segments", async (t) => {
   hurryRetention(t);
   const servers = await startCluster(t, 1, {
-    settings: { ...WITHOUT_MERGES, compactionInterval: 20 },
+    settings: { ...LIMITED, compactionInterval: 20 },
   });
   const leader = await servers.untilLed();
   await using client = connect(leader.rpcAddress);
@@ -155,22 +160,19 @@ test("pending records and dedupeIds stay, and do not keep the old segments", asy
   const options = { delayMs: 600_000, dedupeId: "a" };
   const first = await topic.produce({ value: "kept" }, options);
   await topic.cancel((await topic.produce({ value: "cancelled" }, { delayMs: 500_000 })).id);
-  for (let round = 0; round < 2; round++) {
-    const { lastIndex } = leader.replica.status;
-    for (let at = 0; at < 50; at++) await leader.replica.append({ value });
-    await until(() => firstIndexOf(leader) > lastIndex, "the old segments stay", 20_000);
-  }
+  await fill(leader);
+  await fill(leader);
   assert.deepEqual(await topic.produce({ value: "again" }, options), { ...first, duplicate: true });
   t.mock.method(systemClock, "now", () => Date.now() + options.delayMs);
   await until(async () => (await topic.offsets()).next > 0);
   assert.equal((await topic.read(0)).text(), "kept");
 });
 
-test("with merges, compacted records and groups stay where they are, and the disk keeps the limit", async (t) => {
+test("compacted records and groups stay where they are, and the disk keeps the limit", async (t) => {
   hurryRetention(t);
   const settings = { compactionInterval: 20, kafkaGroupDelay: 0, kafkaPort: "auto" } as const;
   const servers = await startCluster(t, 1, {
-    settings: { ...WITHOUT_MERGES, ...settings, featureLevelMax: SPARSE_LEVEL },
+    settings: { ...LIMITED, ...settings },
   });
   const leader = await servers.untilLed();
   const { replica } = leader;
@@ -178,28 +180,14 @@ test("with merges, compacted records and groups stay where they are, and the dis
   await client.createTopic("quiet", { settings: { "cleanup.policy": "compact" } });
   await client.topic("quiet").produce({ key: "a", value: "kept" });
   await consumeFirstRecord(leader);
-  await replicaBehind(replica).levels.raise(SPARSE_LEVEL);
-  const fill = async (): Promise<void> => {
-    const { highWatermark } = replica;
-    for (let at = 0; at < 50; at++) await replica.append({ value });
-    await until(
-      async () => {
-        await replicaBehind(replica).log.retention.reclaim.run();
-        const isCut = replica.lowestOffset > highWatermark;
-        return isCut && bytesOnDisk(leader) <= TOTAL_BYTES + SEGMENT_BYTES / 4;
-      },
-      () => `the disk has ${bytesOnDisk(leader)} bytes`,
-      20_000,
-    );
-  };
   const places = (): unknown[] =>
     [...replica.topicTable.all].map(({ partitions: [each] }) => [
       each?.nextOffset,
       each?.copy?.topicId,
     ]);
-  await fill();
+  await fill(leader);
   const before = places();
-  await fill();
+  await fill(leader);
   assert.deepEqual(places(), before);
   assert.ok(
     bytesOnDisk(leader) > TOTAL_BYTES - 3 * SEGMENT_BYTES,

@@ -154,7 +154,10 @@ test("a follower that starts with damage below its commit index answers nothing 
   await until(() => damaged.replica.leader !== undefined, "the server finds no leader");
   // The commit of the last entry is not stored if it arrives after the idle fence.
   const damagedIndex = leader.replica.topicTable.named("orders")?.id ?? assert.fail("no topic");
-  assert.ok(damaged.replica.committedIndex >= damagedIndex, "the damaged entry is committed");
+  assert.ok(
+    damaged.replica.consensus.commitIndex >= damagedIndex,
+    "the damaged entry is committed",
+  );
 
   const url = `http://${damaged.httpAddress}`;
   assert.equal((await fetch(`${url}/subjects`)).ok, false, "schemas need a read barrier");

@@ -99,7 +99,7 @@ test("a user's topic with the name of the state stays whole, until the user dele
   const cluster = new TestCluster(t);
   const directory = join(cluster.folder, "a");
   {
-    // Like release 0.2.0, an embedded log has no consumers.
+    // An embedded log has no consumers.
     await using log = await openLog(directory);
     await log.topic(CONSUMERS_TOPIC).append([{ value: "mine" }]);
   }
@@ -115,12 +115,12 @@ test("a user's topic with the name of the state stays whole, until the user dele
   await client.topic(CONSUMERS_TOPIC).produce({ value: "also mine" });
   const values: string[] = [];
   for await (const record of client.topic(CONSUMERS_TOPIC).records()) values.push(record.text());
-  assert.deepEqual([values, agent.replica.featureLevel], [["mine", "also mine"], 1]);
+  assert.deepEqual(values, ["mine", "also mine"]);
 
-  await agent.replica.changeTopic({ kind: "delete", name: CONSUMERS_TOPIC });
+  await agent.replica.appends.changeTopic({ kind: "delete", name: CONSUMERS_TOPIC });
   assert.equal((await postWork(agent.rpcAddress, POLL)).leases.length, 1);
   await assert.rejects(client.topic(CONSUMERS_TOPIC).produce({ value: "a" }), /cannot change/);
   await agent.close();
   await using log = await openLog(directory);
-  await log.topic("orders").append([{ value: "an embedded log opens level 2" }]);
+  await log.topic("orders").append([{ value: "an embedded log opens it" }]);
 });

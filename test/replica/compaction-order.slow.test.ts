@@ -244,19 +244,3 @@ test("later searches do not repeat the first read of a cold partition", async (t
     assert.ok(!reads.calls.some(({ arguments: [id] }) => id.topicId === rig.idOf("cold")));
   });
 });
-
-test("a relocation keeps its age while it waits for another round", async (t) => {
-  const rig = await start(t);
-  const { cluster, server } = rig;
-  await rig.change("create", "first");
-  await rig.change("create", "moved", { ...COMPACT, "segment.ms": String(10 * INTERVAL_MS) });
-  await rig.write("first", 20);
-  await rig.write("moved", 30);
-  server.running.compaction.relocate({ topicId: rig.idOf("moved"), partition: 0 });
-  await rig.look(async () => {
-    cluster.clock.ms += INTERVAL_MS;
-    await cluster.until(() => rig.finished().length > 0 && server.opened.topics.unfinishedCopy);
-    assert.ok(rig.gauge("compaction_oldest_due_seconds") >= INTERVAL_MS / 1_000);
-  });
-  assert.deepEqual(rig.finished(), ["first", "moved"]);
-});

@@ -5,7 +5,6 @@ import { COMPACTION_CODECS } from "../../src/agent/compaction-codecs.ts";
 import { ThreadPool } from "../../src/agent/threads/pool.ts";
 import {
   asTransactional,
-  COMPACTION_LEVEL,
   decodeBatch,
   delayedTopicOf,
   JOB_ROWS_PARTITION,
@@ -23,7 +22,7 @@ import type {
 } from "../../src/base/index.ts";
 import { encodeTopicChange, ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
-import type { CompactionOptions, ReplicaOptions } from "../../src/cluster/replica/index.ts";
+import type { CompactionOptions } from "../../src/cluster/replica/index.ts";
 import { Meter } from "../../src/server/service/index.ts";
 import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
 import { packed, withCount } from "../support/compressed.ts";
@@ -45,7 +44,6 @@ const SLOW = {
 interface RigOptions extends CompactionOptions {
   readonly replicas?: number;
   readonly settings?: TopicSettings;
-  readonly olderServers?: ReplicaOptions["olderServers"];
   readonly jobs?: JobRunner;
 }
 
@@ -67,7 +65,6 @@ class Rig implements AsyncDisposable {
   static async start({
     replicas = 1,
     settings,
-    olderServers,
     limits,
     memory,
     codecs,
@@ -83,7 +80,7 @@ class Rig implements AsyncDisposable {
       replicas,
       compaction,
       log,
-      replica: { observer, olderServers, jobs },
+      replica: { observer, jobs },
     });
     rig.leader = await rig.cluster.leader();
     const create = {
@@ -197,16 +194,14 @@ const TWICE = Array.from({ length: 20 }, (_, n) => `k${n % 10}=${n}`);
 const ALL = TWICE.map((text, offset) => `${offset}:${text}`).join(" ");
 const LAST = ALL.split(" ").slice(10).join(" ");
 
-test("the timer finds a due round, which raises the feature level, and all replicas switch", async () => {
+test("the timer finds a due round, and all replicas switch", async () => {
   await using rig = await Rig.start({ replicas: 3, limits: { intervalMs: 40 } });
-  assert.ok(rig.leader.running.levels.current < COMPACTION_LEVEL);
   await rig.write("a=1 b=1", "a=2 c=1 b");
   assert.ok((rig.gauge("compaction_dirty_bytes") ?? 0) > 122);
   await rig.cluster.wait(rig.heard.told("compaction.finished"));
   await rig.cluster.caughtUp(rig.leader);
   for (const server of rig.cluster.servers) {
     assert.equal(await rig.read(server), "2:a=2 3:c=1 4:b");
-    assert.equal(server.running.levels.current, COMPACTION_LEVEL);
   }
   assert.deepEqual(rig.events("removed_count"), ["finished 2"]);
   assert.equal(rig.gauge("compaction_dirty_bytes"), 0);
@@ -384,9 +379,6 @@ test("a round that would remove too little writes nothing, and is not repeated w
   await rig.look();
   assert.deepEqual([rig.events(), rig.leader.opened.lastIndex], [["skipped"], lastIndex]);
   assert.equal(rig.gauge("compaction_oldest_due_seconds"), 0);
-  rig.leader.running.compaction.relocate(recordsAt(rig.leader.running, TO) ?? assert.fail());
-  await rig.look();
-  assert.deepEqual(rig.events("removed_count"), ["finished 1"]);
 });
 
 test("pending records are marked exactly only if a sample shows a gain", async () => {
@@ -607,7 +599,6 @@ test("the leader refuses entries of a round that a change or another term has ma
       message,
     });
   }
-  assert.ok(rig.leader.running.levels.current < COMPACTION_LEVEL);
 });
 
 test("after an election during a round, the next leader deletes the copy and compacts", async () => {
@@ -688,22 +679,6 @@ test("damage stops the round, because a copy would hide it", async () => {
     [rig.events(), [...rig.leader.opened.topics.copies]],
     [["stopped DATA_LOSS"], []],
   );
-});
-
-test("rounds wait until all servers support them", async () => {
-  let older = [{ name: "two", hasAnswered: true }];
-  await using rig = await Rig.start({
-    olderServers: (level) => (level < COMPACTION_LEVEL ? [] : older),
-  });
-  await rig.write("a=1 a=2");
-  await rig.look();
-  assert.match(
-    rig.events("reason").join(),
-    /^stopped compaction rounds need a newer version of proglog on two/,
-  );
-  older = [];
-  await rig.look(60);
-  assert.equal(await rig.read(), "1:a=2");
 });
 
 /** Stores settings without a check, as release 0.2.0 does, and restarts the server. */

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clientListGaps, ProglogError } from "#base";
-import type { ConfigurationMember } from "#base";
 import { usageOf } from "../../../test/support/client-usage.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { clientListOf } from "./client-list.ts";
@@ -49,7 +48,7 @@ test("a client is summed over the servers before the list is sorted and cut", ()
   assert.deepEqual(clientListGaps(clientListOf(reports, ALL)), []);
 });
 
-test("the list names each server that is unreachable, too old, or has more clients", async () => {
+test("the list names each server that is unreachable, or has more clients", async () => {
   const voters = ["a", "b", "c"].map((name, at) => ({ name, replicaId: at + 1 }));
   const configuration = {
     voters,
@@ -61,9 +60,9 @@ test("the list names each server that is unreachable, too old, or has more clien
     usageOf(`${n}`, 1),
   );
   let calls = 0;
-  const call = ({ name }: ConfigurationMember): Promise<Uint8Array> => {
+  const call = (): Promise<Uint8Array> => {
     calls += 1;
-    return Promise.reject(new ProglogError(name === "b" ? "UNKNOWN_METHOD" : "UNAVAILABLE", ""));
+    return Promise.reject(new ProglogError("UNAVAILABLE", ""));
   };
   const reports = new ClientReports({
     ownName: "a",
@@ -75,7 +74,7 @@ test("the list names each server that is unreachable, too old, or has more clien
   assert.equal(calls, 3);
   assert.deepEqual(clientListGaps(clientListOf(collected, ALL)), [
     "server a lists only its busiest clients: it left 2 out of its report, and has dropped 9 from its table since it started",
-    "server b runs a release before 0.8.0, so the figures do not include its clients",
+    "server b did not respond, so the figures do not include its clients",
     "server c did not respond, so the figures do not include its clients",
     "server d did not respond, so the figures do not include its clients",
     "showing the busiest 100 of 1000 clients",

@@ -14,7 +14,7 @@ type Directory = Pick<DataDirectory, "path" | "meta" | "readSmallFile" | "replac
  * again after a restart.
  *
  * The file includes the cluster id and replica id, and is ignored unless both match. Disaster recovery therefore
- * invalidates it, even when performed by an older release that does not delete the file.
+ * invalidates it.
  */
 export class DivergenceMarker {
   readonly #directory: Directory;

@@ -109,9 +109,7 @@ export class KnownServers {
     };
   };
 
-  /**
-   * The address that the named server announces; undefined if it has no such port, or its release predates that port.
-   */
+  /** The address that the named server announces; undefined if it has no such port. */
   clientAddressOf = (name: string, kind: ClientAddress): string | undefined =>
     this.#tags.get(name)?.[TAG[kind]];
 

@@ -32,11 +32,10 @@ class Server {
   barrier: (signal?: AbortSignal) => Promise<void> = () => Promise.resolve();
   readonly #world: World;
 
-  constructor(world: World, replicaId: number, kind: "old" | "plain" | "rack") {
+  constructor(world: World, replicaId: number, kind: "plain" | "rack") {
     this.#world = world;
     this.replicaId = replicaId;
     this.name = `s${replicaId}`;
-    if (kind === "old") return;
     const calls: ReadGrantsDeps["calls"] = {
       handle: (method, handler) => void this.handlers.set(method, handler),
       call: async (to, method, payload) => {
@@ -49,9 +48,8 @@ class Server {
     };
     const isConnected = (id: number): boolean => !world.closed.has(id);
     const deps = { replica: this as never, calls, isConnected, clock: world.clock };
-    const hasOlderMember = (): boolean => world.voters.some(({ grants }) => grants === undefined);
     const expectsLeases = kind === "rack";
-    this.grants = new ReadGrants({ ...deps, hasOlderMember, expectsLeases });
+    this.grants = new ReadGrants({ ...deps, expectsLeases });
     const offer = { rack: this.name, spreadsReads: false };
     if (expectsLeases) this.lease = new ReadLease(offer, { ...deps, readiness: this.readiness });
   }
@@ -117,7 +115,7 @@ class World {
 }
 
 /** The first server has been the leader for a while. */
-async function clusterOf(...kinds: ("old" | "plain" | "rack")[]) {
+async function clusterOf(...kinds: ("plain" | "rack")[]) {
   const world = new World();
   world.servers.push(...kinds.map((kind, at) => new Server(world, at + 1, kind)));
   world.voters = [...world.servers];
@@ -157,17 +155,6 @@ test("the leader chooses only voters that have a rack and are healthy", async ()
   assert.deepEqual(chosenBy(a), []);
 });
 
-test("while any member runs an earlier release, followers send their consumers back", async () => {
-  for (const [first, last] of [
-    ["old", "rack"],
-    ["rack", "old"],
-  ] as const) {
-    const { a, b } = await clusterOf(first, "rack", last);
-    assert.deepEqual([b.lease?.state, b.lease?.leaderName], ["unavailable", "s1"]);
-    assert.deepEqual(chosenBy(a) ?? [], []);
-  }
-});
-
 test("settle does not wait for the leases of healthy followers", async () => {
   const { world, a } = await clusterOf("rack", "rack", "rack");
   assert.equal(await world.msOf(a.grants?.settle()), 0);
@@ -203,7 +190,7 @@ test("a new leader outlasts the lease of a server that has just been removed", a
 });
 
 test("without racks, a new leader waits only for the members that do not respond", async () => {
-  const { world, a, c } = await clusterOf("plain", "old", "plain");
+  const { world, a, c } = await clusterOf("plain", "plain", "plain");
   world.elect(c);
   assert.equal(await world.msOf(c.grants?.settle()), 0);
   a.isReachable = false;

@@ -1,96 +1,85 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ProglogError } from "#base";
+import { BASE_LEVEL, limits, NO_MEMBERS, ProglogError } from "#base";
 import type { PeerCalls, PeerIdentity } from "#cluster/transport";
 import { Releases } from "./releases.ts";
 import type { ReleasesDeps } from "./releases.ts";
 
 const A = { name: "a", replicaId: 1 };
-const B = { name: "b", replicaId: 2 };
-const OLDER = { featureLevelMax: 8, program: { heldLevel: 8, version: "0.8.0" } };
-const MARKED = { featureLevelMax: 9, program: { heldLevel: 9, version: "", creationLevel: 9 } };
-const UNMARKED = { ...MARKED, program: { ...MARKED.program, creationLevel: 0 } };
+const B = { name: "b".repeat(63), replicaId: 2 };
+const C = { name: "c", replicaId: 3 };
+const STRANGER = { name: "d", replicaId: 4 };
+const LOW = BASE_LEVEL - 1;
 
-function helloOfB(release: object, clusterId = "x"): PeerIdentity {
-  return { ...B, clusterId, ...release } as PeerIdentity;
+function hello(member: object, featureLevelMax: number, heldLevel = featureLevelMax): PeerIdentity {
+  const program = { heldLevel, version: "" };
+  return { clusterId: "x", ...member, featureLevelMax, program } as PeerIdentity;
 }
 
-function server({ creationLevel = 9, clusterId = "x" } = {}) {
-  const log = {
-    creationLevel,
-    saveCreationLevel: (level: number) => Promise.resolve((log.creationLevel = level)),
-  };
-  const peer = { hello: helloOfB(MARKED), respond: (): Uint8Array => new Uint8Array() };
-  let handler: () => Uint8Array = () => assert.fail("no handler");
-  const call: PeerCalls["call"] = (_to, _method, _payload, { onReply }) => {
-    onReply?.(peer.hello);
-    return Promise.resolve().then(peer.respond);
-  };
+function server({ featureLevel = 0, clusterId = "x", call = undefined as unknown } = {}) {
+  const failures: ProglogError[] = [];
   const releases = new Releases({
-    supportedLevel: 9,
     directory: { meta: { ...A, clusterId } },
-    log,
-    calls: { call, handle: (_: string, given: typeof handler) => (handler = given) },
-    members: () => [A, B],
+    log: { control: { featureLevel } },
+    calls: { call, handle: () => undefined },
+    configuration: () => ({ ...NO_MEMBERS, voters: clusterId === "" ? [] : [A, B, C] }),
+    onFailure: (error: ProglogError) => failures.push(error),
   } as unknown as ReleasesDeps);
-  return { releases, log, peer, respond: () => handler() };
+  return { releases, failures };
 }
 
-function failing(code: "UNKNOWN_METHOD" | "DEADLINE_EXCEEDED"): () => never {
-  return () => {
-    throw new ProglogError(code, "");
-  };
-}
-
-test("a member without the mark clears it for good, and a server outside the cluster does not", () => {
-  for (const release of [OLDER, UNMARKED]) {
-    const { releases, log } = server();
-    releases.note(helloOfB(release, ""));
-    releases.note(helloOfB(release, "y"));
-    releases.note(helloOfB(MARKED));
-    assert.equal(log.creationLevel, 9);
-    releases.note(helloOfB(release));
-    releases.note(helloOfB(MARKED));
-    assert.deepEqual([log.creationLevel, releases.announcement.program?.creationLevel], [0, 0]);
+test("a peer must support and allow the base level, and support the log's level", () => {
+  for (const [featureLevel, peer, message] of [
+    [0, hello(B, LOW), /stop all servers, upgrade them, then start them again$/],
+    [0, hello(B, BASE_LEVEL, LOW), /^--feature-level-max is 8 on b+, .* remove that setting/],
+    [BASE_LEVEL + 1, hello(B, BASE_LEVEL), /level 10, .* upgrade proglog on that server$/],
+  ] as const) {
+    const { releases } = server({ featureLevel });
+    const reason = releases.greet(peer) ?? "";
+    assert.match(reason, message);
+    assert.ok(reason.length <= limits.peerNameBytesMax, "the handshake does not cut the text");
+    assert.throws(() => releases.checkReadsLog(B), { code: "CONFIGURATION", message });
+    assert.equal(releases.greet(hello(B, BASE_LEVEL + 1, BASE_LEVEL)), undefined);
+    releases.checkReadsLog(B);
   }
 });
 
-test("a confirmation carries a mark that was cleared after the handshake", async () => {
-  const { releases, log, peer } = server();
-  peer.respond = server({ creationLevel: 0, clusterId: "" }).respond;
-  assert.deepEqual([await releases.ask(B, 1), log.creationLevel], [true, 9]);
-  peer.respond = server().respond;
-  assert.deepEqual([await releases.ask(B, 1), log.creationLevel], [true, 9]);
-  peer.respond = server({ creationLevel: 0 }).respond;
-  assert.deepEqual([await releases.ask(B, 1), log.creationLevel], [true, 0]);
+test("a server fails once, and only if the rejected voters leave no majority", () => {
+  const { releases, failures } = server();
+  for (const peer of [hello(STRANGER, LOW), hello(B, LOW), hello(B, BASE_LEVEL), hello(C, LOW)]) {
+    releases.greet(peer);
+  }
+  assert.deepEqual([failures.length, releases.isAmongOlder], [0, false]);
+  releases.greet(hello(B, LOW));
+  releases.greet(hello(C, LOW));
+  assert.deepEqual(
+    [failures.map(({ code }) => code), releases.isAmongOlder],
+    [["CONFIGURATION"], true],
+  );
 });
 
-test("an older release confirms its own level by rejecting the call, and a timeout confirms nothing", async () => {
-  const { releases, peer } = server();
-  releases.note(helloOfB(MARKED));
-  peer.respond = failing("DEADLINE_EXCEEDED");
-  assert.equal(await releases.ask(B, 1), false);
-  peer.hello = helloOfB(OLDER);
-  peer.respond = failing("UNKNOWN_METHOD");
-  assert.equal(await releases.ask(B, 1), true);
-  assert.deepEqual(releases.below(8), []);
-  assert.deepEqual(releases.below(9), [{ name: "b", hasAnswered: true, isHolding: false }]);
+test("a server without a cluster fails if it must reject a member of one", () => {
+  const { releases, failures } = server({ clusterId: "" });
+  releases.greet(hello({ ...B, clusterId: "" }, LOW));
+  assert.equal(failures.length, 0);
+  releases.greet(hello(C, LOW));
+  assert.equal(failures.length, 1);
 });
 
-test("a new cluster is marked only if every founder is known to run this release", () => {
-  const { releases } = server({ creationLevel: 0, clusterId: "" });
-  assert.deepEqual([releases.creationLevelOf([A]), releases.creationLevelOf([A, B])], [9, 0]);
-  releases.note(helloOfB(OLDER, ""));
-  assert.equal(releases.creationLevelOf([A, B]), 0);
-  releases.note(helloOfB(UNMARKED, ""));
-  assert.equal(releases.creationLevelOf([A, B]), 9);
-});
-
-test("the mark of a newer release is neither kept nor inherited", async () => {
-  const { releases, log } = server({ creationLevel: 10 });
-  assert.equal(log.creationLevel, 0);
-  await releases.inheritMark(10);
-  assert.equal(log.creationLevel, 0);
-  await releases.inheritMark(9);
-  assert.equal(log.creationLevel, 9);
+test("a confirmation updates what a server allows, and a timeout confirms nothing", async () => {
+  const call: PeerCalls["call"] = (to, _method, _payload, { onReply }) => {
+    if (to === C) return Promise.reject(new ProglogError("DEADLINE_EXCEEDED", ""));
+    onReply?.(hello(B, BASE_LEVEL + 1, BASE_LEVEL));
+    return Promise.resolve(new Uint8Array());
+  };
+  const { releases } = server({ call });
+  releases.greet(hello(B, BASE_LEVEL + 1));
+  assert.deepEqual([await releases.ask(B, 1), await releases.ask(C, 1)], [true, false]);
+  assert.deepEqual(
+    releases.below(BASE_LEVEL + 1).filter(({ name }) => name !== A.name),
+    [
+      { name: B.name, isHolding: true },
+      { name: C.name, isHolding: false },
+    ],
+  );
 });

@@ -5,13 +5,12 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
-import { replicaBehind } from "../released/replica.ts";
 import { ALL_PORTS, answersWith } from "../../../test/protocols/all-answers.ts";
 import { ArchivedServers, untilArchived } from "../../../test/support/archived-server.ts";
 import { startCluster, until } from "../../../test/support/cluster.ts";
 import { hearing } from "../../../test/support/heard.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
-import { ProglogError, SPARSE_LEVEL } from "#base";
+import { ProglogError } from "#base";
 import { ClusterClient, connect } from "#clients/node";
 import { Log } from "#storage/log";
 import { ProducerTable } from "#cluster/replica";
@@ -86,12 +85,12 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
   );
   stop.abort();
   await running;
-  const index = agent.replica.committedIndex;
+  const index = agent.replica.consensus.commitIndex;
 
   // The first value leaves the disk, so that only the archive knows its offset.
-  await agent.replica.changeTopic({ kind: "set", name: topic, settings: COMPACT_AT_ONCE });
+  await agent.replica.appends.changeTopic({ kind: "set", name: topic, settings: COMPACT_AT_ONCE });
   await compactWhole(agent.replica, topic);
-  await agent.replica.changeTopic({
+  await agent.replica.appends.changeTopic({
     kind: "set",
     name: topic,
     settings: { "compaction.enabled": "false" },
@@ -144,17 +143,17 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
 test("records that only a follower still has are erased, and a server that is down is named", async (t) => {
   const cluster = await startCluster(t, 3, { settings: SMALL });
   const [a, b, c] = cluster.agents as [Agent, Agent, Agent];
-  await a.replica.changeTopic({ kind: "create", name: topic });
-  await a.replica.changeTopic({ kind: "create", name: "kept" });
+  await a.replica.appends.changeTopic({ kind: "create", name: topic });
+  await a.replica.appends.changeTopic({ kind: "create", name: "kept" });
   const append = (name: string, key: string, value: string) =>
-    a.replica.append(
+    a.replica.appends.append(
       { key: Buffer.from(key), value: Buffer.from(value) },
       { to: { topic: name, partition: 0 } },
     );
   await append("kept", "k", "keeps the segment");
   await append(topic, KEY, FILLER);
   await append(topic, "bob", FILLER);
-  await a.replica.removeBefore({ topic, partition: 0 }, 2);
+  await a.replica.retention.removeBefore({ topic, partition: 0 }, 2);
   await b.replica.readBarrier();
   await Promise.all([reclaim(a), b.close(), c.close()]);
   assert.deepEqual(filesWith(a.dataDir, MARKER), []);
@@ -180,15 +179,22 @@ test("a deleted record that only the present copy of compaction has is erased", 
   const settings = { ...SMALL, archive: "" };
   let agent = await servers.start("a", settings);
   const to = { topic, partition: 0 };
-  await agent.replica.changeTopic({ kind: "create", name: topic, settings: COMPACT_AT_ONCE });
+  await agent.replica.appends.changeTopic({
+    kind: "create",
+    name: topic,
+    settings: COMPACT_AT_ONCE,
+  });
   // These are several batches in the copy.
   for (const key of [KEY, "bob", "eve", "eve"]) {
-    await agent.replica.append({ key: Buffer.from(key), value: randomBytes(600_000) }, { to });
+    await agent.replica.appends.append(
+      { key: Buffer.from(key), value: randomBytes(600_000) },
+      { to },
+    );
   }
   await compactWhole(agent.replica, topic);
   await reclaim(agent);
   agent = await servers.start("a", settings);
-  await agent.replica.removeBefore(to, 3);
+  await agent.replica.retention.removeBefore(to, 3);
   assert.equal((await eraseKey(agent)).removedRecords, 1);
 });
 
@@ -269,7 +275,7 @@ test("the same command completes an erasure that has failed in its middle", asyn
     .consumer("mail", { attempts: 1, follow: false, onError: () => undefined })
     .run((record) => assert.fail(record.text()));
   const { replica } = agent;
-  const { eraser } = replicaBehind(replica);
+  const { eraser } = replica;
   const eraseAll = eraser.eraseAll.bind(eraser);
   const failing = t.mock.method(
     eraser,
@@ -321,14 +327,13 @@ test("transactions: their records are erased by key, and no tombstone overtakes 
 test("a key that this disk has merged away is erased in the archive", async (t) => {
   const servers = new ArchivedServers(t);
   const agent = await servers.start("a", SMALL);
-  const replica = replicaBehind(agent.replica);
+  const { replica } = agent;
   await using client = connect(agent.rpcAddress);
   await client.topic("settings", { create: true }).produce({ value: "kept forever" });
   const people = client.topic(topic, { create: true });
   await people.produce({ key: KEY, value: MARKER });
   for (let n = 0; n < 5; n++) await people.produce({ value: FILLER });
   await replica.retention.truncateTopic(topic);
-  await replica.levels.raise(SPARSE_LEVEL);
   await until(async () => {
     await replica.log.retention.reclaim.run();
     return filesWith(agent.dataDir, MARKER).length === 0;

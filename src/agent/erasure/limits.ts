@@ -40,7 +40,7 @@ export const tombstoneAttemptsMax = 8;
 export const tombstoneHoldMsMax = 1_000;
 /**
  * How long an erasure waits for its tombstones to be appended before it erases the records anyway. The wait must end
- * before 0.3.0 clients time out, which they do after 30 s.
+ * before a call with the usual timeout of 30 s does.
  */
 export const tombstonesWaitMsMax = 20_000;
 /**

@@ -17,7 +17,7 @@ export function changesUnnamedTopics(name: LeaderMethodName, request: Request): 
   return name === "AbortTransaction" || (METHODS[name].scope === "groups" && METHODS[name].changes);
 }
 
-/** Whether a deny line may forbid the command, although a leader up to 0.8.0 would execute it. */
+/** Whether a deny line may forbid the command, so that the leader needs the client's identity. */
 export function needsDenyLines(
   name: LeaderMethodName,
   request: Request,

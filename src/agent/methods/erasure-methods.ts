@@ -30,10 +30,7 @@ export function erasureMethods(
   };
 }
 
-/**
- * Whether the client may erase records in `topic`. Always true if `access` is undefined, which means that there is no
- * ACL, or that a 0.3.0 follower forwarded the command.
- */
+/** Whether the client may erase records in `topic`. `access` is undefined if there is no ACL. */
 function allows(access: CallAccess | undefined, topic: string): boolean {
   return access?.allows(topic) ?? true;
 }

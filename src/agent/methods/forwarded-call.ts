@@ -11,14 +11,11 @@ export const DEPART = "Depart";
 
 /**
  * Marks a forwarded command that includes the client's identity, so that the leader checks the client's permissions. It
- * is encoded before the method name, and a 0.2.0 leader rejects it as an unknown method.
+ * is encoded before the method name.
  */
 const CHECKED = "Checked";
 
-/**
- * Replaces `CHECKED` if the leader must apply the lines that deny `administer` for a topic. A leader up to 0.8.0 would
- * ignore those lines, and rejects this marker as an unknown method.
- */
+/** Means the same as `CHECKED`. A 0.9.0 follower sends it if a deny line may apply. */
 const RESTRICTED = "Restricted";
 
 /** A forwarded command: the method name, and the request in the client API's encoding. */
@@ -30,19 +27,15 @@ export interface ForwardedCall {
    * erasure against the client's share.
    */
   readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
-  /** Whether to send `caller` with the marker `RESTRICTED`. */
-  readonly isRestricted?: boolean | undefined;
 }
 
 /**
  * Encodes a command as a header followed by the request bytes. The header consists of strings, each prefixed with its
- * length as a u8. Without `caller`, the only string is the method name. With `caller`, there are four: the marker,
+ * length as a u8. Without `caller`, the only string is the method name. With `caller`, there are four: `CHECKED`,
  * `caller.subject`, `caller.peer` and the method name.
  */
-export function encodeForwardedCall(call: ForwardedCall): Uint8Array {
-  const { name, request, caller, isRestricted = false } = call;
-  const marker = isRestricted ? RESTRICTED : CHECKED;
-  const texts = caller === undefined ? [name] : [marker, caller.subject, caller.peer, name];
+export function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
+  const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];
   return Buffer.concat([
     ...texts.flatMap((text) => [Buffer.of(text.length), Buffer.from(text)]),
     request,

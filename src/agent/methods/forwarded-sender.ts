@@ -2,7 +2,7 @@
  * Tells the leader the client id and the connection of a forwarded call, so that it can share its limits among the
  * clients of one principal. The principal itself travels separately.
  *
- * The names precede the request as a protobuf field, which a leader up to 0.8.0 skips as unknown. Its content is the
+ * The names precede the request as a protobuf field, which the request's decoder skips as unknown. Its content is the
  * connection, a space, and the client id.
  */
 import type { Sender } from "#base";

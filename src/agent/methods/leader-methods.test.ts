@@ -34,26 +34,10 @@ test("each method needs exactly one handler", async () => {
   assert.throws(() => methods.assertComplete(), /a handler for GetStatus/);
 });
 
-test("commands for a topic are not forwarded to a leader of an earlier version", async () => {
-  const topicsRejection = new ProglogError("UNAVAILABLE", "topics need a newer version on b");
-  const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: { topicsRejection } },
-    calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
-  };
-  const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
-  const asked = [
-    control.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} }),
-    control.ask("DeleteTopic", { name: "orders" }),
-    control.ask("DeleteBefore", { offset: 1, log: "orders" }),
-    control.ask("SetRetention", { retentionBytes: 1, retentionMs: 1, log: "orders" }),
-  ];
-  for (const answer of asked) await assert.rejects(answer, { message: topicsRejection.message });
-});
-
-test("an error about an unknown command names the leader that has an earlier version", async () => {
+test("an error about an unknown command names the leader", async () => {
   const unknown = new ProglogError("UNKNOWN_METHOD", 'this version has no method "ListGroups"');
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
     calls: { handle: () => undefined, call: () => Promise.reject(unknown) },
     clock: new FakeClock(),
   };
@@ -91,7 +75,7 @@ test("the leader knows which topics the client of a forwarded erasure may admini
     erasureMethods({ eraseKey: erase, eraseRange: erase }, silentObserver),
   );
   const follower = new LeaderMethods({
-    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
     calls: {
       handle: () => undefined,
       call: (_to: unknown, _name: string, payload: Uint8Array) => answer(payload, { replicaId: 1 }),
@@ -109,7 +93,7 @@ test("the leader knows which topics the client of a forwarded erasure may admini
 
 test("a command for another partition of default is not forwarded", async () => {
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
   const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);

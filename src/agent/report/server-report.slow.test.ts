@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { startCluster, until } from "../../../test/support/cluster.ts";
 import { KafkaClient } from "../../../test/support/kafka-client.ts";
 import { startServer } from "../../../test/support/server.ts";
-import { CONSUMERS_LEVEL, FEATURE_LEVEL_MAX } from "#base";
+import { FEATURE_LEVEL_MAX } from "#base";
 import { connect } from "#clients/browser";
 import type { HttpLog, ServerStatus } from "#clients/browser";
 import { FETCH } from "../../protocols/kafka/messages/index.ts";
@@ -85,7 +85,7 @@ test("the status counts appends and the reads of every protocol, also without me
       release,
     },
   ]);
-  assert.equal(status.featureLevel, CONSUMERS_LEVEL);
+  assert.equal(status.featureLevel, FEATURE_LEVEL_MAX);
 
   const results = leases.map(({ lease, records }) => ({
     lease,

@@ -139,7 +139,7 @@ export class SpeedWatch {
     const speed = speedOf(readings);
     if (decides || leader === undefined || slownessOf(speed).length === 0) return;
     const options = { timeoutMs: limits.speedReportMs };
-    // Ignore failures: the next report replaces a lost one, and a 0.4.0 leader rejects all reports.
+    // Ignore failures: the next report replaces a lost one.
     calls.call(leader, "slowness", encode(speed), options).catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
     });

@@ -603,22 +603,9 @@ describe("warnings", () => {
 
   test("of the feature level, and of a merge that has failed its proof", () => {
     const { said, facts, observer } = server();
-    const wanting = (...wanted: number[]) => ({
-      levels: {
-        wanted,
-        rejection: (level: number) => new ProglogError("UNAVAILABLE", `${level} is held`),
-      },
-    });
-    const both = said({ featureLevel: 5 }, wanting(6, 7));
-    assert.match(both, /^warning level-too-low: .* 5\. .* 6, removed records .* 7, backlogs /);
-    assert.doesNotMatch(said({ featureLevel: 5 }, wanting(7)), /removed records/);
-    const atSeven = said({ featureLevel: 7 }, wanting(8));
-    assert.match(atSeven, /level 8, a Kafka group /);
-    assert.doesNotMatch(atSeven, /idempotent|small batches|idle producers/);
-    assert.equal(said({ featureLevel: 5, leader: "b" }, wanting(6)), "");
-    const config = { ...facts.config, featureLevelMax: 5 };
-    assert.equal(said({ featureLevel: 5 }, { config }), "");
-    assert.match(said({ featureLevel: 6 }, { config }), /^warning level-above-setting: /);
+    const config = { ...facts.config, featureLevelMax: 9 };
+    assert.equal(said({ featureLevel: 9 }, { config }), "");
+    assert.match(said({ featureLevel: 10 }, { config }), /^warning level-above-setting: /);
     observer.count("log_merge_proofs_failed_total");
     assert.match(said(), /^critical merge-proof-failed: a /);
   });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { CONSUMERS_TOPIC, ProglogError, silentObserver } from "#base";
+import { CONSUMERS_TOPIC, silentObserver } from "#base";
 import type { WorkRequest, WorkResponse } from "#base";
 import type { PeerHandler, PeerIdentity } from "#cluster/transport";
 import * as limits from "../limits.ts";
@@ -22,10 +22,9 @@ const POLL: WorkRequest = {
   waitMs: 20_000,
   settings: {},
 };
-const OLDER = { name: "c", hasAnswered: true, isHolding: false };
 const ALICE = { subject: "alice" };
 
-function setUp({ isLeaderOld = false, hasUsersTopic = false, older = OLDER } = {}) {
+function setUp({ hasUsersTopic = false } = {}) {
   const clock = new ManualClock();
   const handlers = new Map<string, PeerHandler>();
   const listeners = new Set<() => void>();
@@ -54,7 +53,6 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false, older = OLDER } = {
       replica: {
         decides,
         leader: { name: "a", replicaId: 1 },
-        levels: { rejection: () => undefined },
         onChange: () => () => undefined,
       },
       topics: {
@@ -72,8 +70,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false, older = OLDER } = {
       calls: {
         handle: (method: string, handler: PeerHandler) => decides && handlers.set(method, handler),
         call: async (_to: unknown, method: string, payload: Uint8Array) => {
-          const handler = isLeaderOld ? undefined : handlers.get(method);
-          if (handler === undefined) throw new ProglogError("UNKNOWN_METHOD", "no such method");
+          const handler = handlers.get(method) ?? assert.fail(method);
           const reply = await handler(payload, { clusterId: "c", replicaId: 2 } as PeerIdentity);
           assert.ok(reply.length <= limits.forwardedWorkChunkBytes);
           return reply;
@@ -81,7 +78,6 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false, older = OLDER } = {
       },
       consumers,
       appendDrain: { enter: () => undefined, leave: () => undefined },
-      olderServers: () => [older],
       clock,
     };
     return new WorkRouter(deps as unknown as WorkRouterDeps);
@@ -163,25 +159,9 @@ test("few calls are at the leader at a time, and a long answer arrives in pieces
   assert.ok(value.equals(first?.leases[0]?.records[0]?.value ?? new Uint8Array()));
 });
 
-test("consumers are refused under an older leader, and while a user has their topic", async () => {
-  await assert.rejects(setUp({ isLeaderOld: true }).follower.work(POLL, ALICE), {
-    message: /^consumers need a newer version of proglog on a, c: upgrade/,
-    retryable: false,
-  });
+test("consumers are rejected while a user has their topic", async () => {
   await assert.rejects(setUp({ hasUsersTopic: true }).follower.work(POLL, ALICE), {
     code: "TOPIC_EXISTS",
     message: /copy its records to another topic/,
   });
-});
-
-test("a follower does not forward a cancellation by jobId to a leader that would ignore it", async () => {
-  const cancel = (older: Partial<typeof OLDER>, name: object = { jobId: "a" }) =>
-    setUp({ older: { ...OLDER, ...older } }).follower.schedule(
-      { topic: "orders", changes: [{ ...name, cancel: true }] },
-      ALICE,
-    );
-  await assert.rejects(cancel({ name: "a" }), { message: /newer than 0\.8\.0/, notAppended: true });
-  await cancel({ name: "a" }, { id: "a" });
-  await cancel({ name: "a", isHolding: true });
-  await cancel({ name: "c" });
 });

@@ -114,10 +114,7 @@ export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings
     : { settings: stored, compaction: "disabled" };
 }
 
-/**
- * Restores the `compaction.enabled` setting that `describedSettings` omits. Settings from a 0.2.0 server are already
- * complete, and are returned unchanged.
- */
+/** Restores the `compaction.enabled` setting that `describedSettings` omits. Complete settings are returned unchanged. */
 export function storedSettings({
   settings,
   compaction,

@@ -41,7 +41,7 @@ export interface RetentionSettings {
 
 /** The proglog release that a server runs. */
 export interface ServerRelease {
-  /** Empty for release 0.4.0 and earlier, which do not report their version. */
+  /** The version, such as `0.9.0`. */
   readonly version: string;
   /** The highest feature level that this version supports. */
   readonly supportedLevel: number;
@@ -69,7 +69,7 @@ export interface ClusterMember {
   readonly silentMs: number | undefined;
   /** Absent if the member has not connected to the responding server since that server started. */
   readonly release?: ServerRelease;
-  /** Set only in status responses. Absent if the member has not reported it, as with release 0.6.0 and earlier. */
+  /** Set only in status responses. Absent if the member has not reported it. */
   readonly memory?: MemoryStatus;
   /** The member's rack. Absent if it has none, or the responding server does not know it. */
   readonly rack?: string;
@@ -153,13 +153,12 @@ export interface ClusterStatus {
   readonly archive?: ArchiveStatus;
   /** Problems that need attention on the responding server and, if it is the leader, in the cluster. */
   readonly warnings?: readonly StatusWarning[];
-  /** Absent if the responding server runs release 0.2.0 or earlier. */
   readonly storage?: Storage;
-  /** The feature level of the log. Absent if the responding server runs release 0.4.0 or earlier. */
+  /** The feature level of the log. */
   readonly featureLevel?: number;
-  /** The oldest release that can open the log, such as `0.8.0`. Absent in release 0.8.0 and earlier. */
+  /** The oldest release that can open the log, such as `0.9.0`. */
   readonly oldestRelease?: string;
-  /** Whether the log stays below this release's highest feature level until `proglog cluster finalize` raises it. This is not a fault. Absent in release 0.8.0 and earlier. */
+  /** Whether the log stays below this release's highest feature level until `proglog cluster finalize` raises it. This is not a fault. */
   readonly needsFinalize?: boolean;
 }
 
@@ -247,11 +246,11 @@ export interface ServerStatus {
   readonly archive: ArchiveStatus | null;
   /** Warnings from this server and the leader, critical ones first. */
   readonly warnings: readonly StatusWarning[];
-  /** The feature level of the log. Absent if the server runs release 0.4.0. */
+  /** The feature level of the log. */
   readonly featureLevel?: number;
-  /** The oldest release that can open the log, such as `0.8.0`. Absent in release 0.8.0 and earlier. */
+  /** The oldest release that can open the log, such as `0.9.0`. */
   readonly oldestRelease?: string;
-  /** Whether the log stays below this release's highest feature level until `proglog cluster finalize` raises it. This is not a fault. Absent in release 0.8.0 and earlier. */
+  /** Whether the log stays below this release's highest feature level until `proglog cluster finalize` raises it. This is not a fault. */
   readonly needsFinalize?: boolean;
 }
 
@@ -433,9 +432,9 @@ export type SetTopicResponse = object;
 export interface DeleteTopicRequest {
   /** Required. The topic name. */
   readonly name: string;
-  /** If not 0, the call fails unless the topic has this epoch, which protects a topic that was recreated under the same name. Release 0.2.0 ignores this field. */
+  /** If not 0, the call fails unless the topic has this epoch, which protects a topic that was recreated under the same name. */
   readonly topicEpoch?: number | undefined;
-  /** Fail if the server stores its own state in the topic, unless that state is damaged. Release 0.4.0 ignores this field. */
+  /** Fail if the server stores its own state in the topic, unless that state is damaged. */
   readonly spareInternal?: boolean | undefined;
 }
 
@@ -486,7 +485,7 @@ export interface EraseRecordsRequest {
 }
 
 export interface EraseRecordsResponse {
-  /** The number of tombstones that were appended to keep a key in a compacted topic from reverting to its previous value. They have the keys of erased records. Servers up to version 0.3.0 append none. */
+  /** The number of tombstones that were appended to keep a key in a compacted topic from reverting to its previous value. They have the keys of erased records. */
   readonly tombstones?: number;
   /** True if the topic is not compacted and an erased record had a key. A table of the topic then shows the key's previous value, if there is one. */
   readonly mayRevive?: boolean;
@@ -597,7 +596,7 @@ export interface PendingPage {
 export interface GetPendingRequest {
   /** The id of the pending record or schedule. Leave it empty if you set `job_id` or `receipt`. */
   readonly id: string;
-  /** The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`. */
+  /** The id of a delayed job. */
   readonly jobId?: string | undefined;
   /** The receipt of a delayed job, which means that job even if its `job_id` has been reused. */
   readonly receipt?: string | undefined;
@@ -652,7 +651,7 @@ export interface RescheduleRequest {
   readonly delayMs?: number | undefined;
   /** The new due time, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
-  /** The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`. */
+  /** The id of a delayed job. */
   readonly jobId?: string | undefined;
   /** The receipt of a delayed job, which means that job even if its `job_id` has been reused. */
   readonly receipt?: string | undefined;
@@ -668,7 +667,7 @@ export interface PendingChange {
 export interface TryCancelRequest {
   /** The id of the pending record or schedule. Leave it empty if you set `job_id` or `receipt`. */
   readonly id: string;
-  /** The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`. */
+  /** The id of a delayed job. */
   readonly jobId?: string | undefined;
   /** The receipt of a delayed job, which means that job even if its `job_id` has been reused. */
   readonly receipt?: string | undefined;
@@ -822,11 +821,11 @@ export interface GroupLane {
   readonly ageMs: number;
   /** The beginning of the last error, as the worker reported it. */
   readonly error: string;
-  /** The lane's state. Servers up to release 0.3.0 omit it. */
+  /** The lane's state. */
   readonly state?: GroupLaneState;
   /** How long the worker has held the record. A leader change resets it. */
   readonly runningMs?: number;
-  /** The first 256 bytes of the record's key, read as UTF-8. Absent if the record has no key, the client may not consume it, or the leader could not read it promptly. Servers up to release 0.5.0 omit it. */
+  /** The first 256 bytes of the record's key, read as UTF-8. Absent if the record has no key, the client may not consume it, or the leader could not read it promptly. */
   readonly key?: string;
 }
 
@@ -888,7 +887,7 @@ export interface GroupTopic {
   readonly waits?: readonly GroupWait[];
   /** The offsets in `dead_topic` that are redriven or discarded, in ascending order. */
   readonly settled?: readonly GroupRange[];
-  /** Counters from which you can compute rates. Servers up to release 0.5.0 omit them. */
+  /** Counters from which you can compute rates. */
   readonly counters?: GroupCounters;
 }
 
@@ -901,7 +900,7 @@ export interface GroupPartition {
   readonly committed: number | null;
   /** One past the highest committed record of the partition. */
   readonly end: number;
-  /** The number of records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. Only a 0.2.0 server omits it, if no offset is committed. */
+  /** The number of records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. */
   readonly lagRecords: number | null;
   /** The id of the member that the partition is assigned to, if any. */
   readonly member: string | null;
@@ -957,7 +956,7 @@ export interface ResetPartition {
 export interface ResetGroupResponse {
   /** The partitions that were reset. Empty if the offsets were deleted. */
   readonly partitions: readonly ResetPartition[];
-  /** The topic name. Empty if the server runs 0.2.0. */
+  /** The topic name. */
   readonly topic: string;
 }
 
@@ -1081,9 +1080,9 @@ export interface JobReport {
   readonly noPosition?: boolean;
   /** True if the group does not exist. Its jobs wait until a worker creates it. */
   readonly groupMissing?: boolean;
-  /** In the response to a wait: the index of this job in the request. Servers up to version 0.7.0 omit it. */
+  /** In the response to a wait: the index of this job in the request. */
   readonly index?: number;
-  /** Only over HTTP, for a request without `receipt` and `job_id`: the job was cancelled. Its `state` is then `unknown`, because clients up to version 0.7.0 do not expect `cancelled`. */
+  /** The job was cancelled. Only servers of release 0.9.0 set this, over HTTP, together with the state `unknown`. */
   readonly cancelled?: boolean;
   /** Only from GetJob and ListJobs, in a topic with priorities: `high`, `normal` or `low`. */
   readonly priority?: string;
@@ -1116,7 +1115,7 @@ export interface GetJobResponse {
   readonly groupMissing?: boolean;
 }
 
-/** Refers to a job. Servers up to version 0.7.0 reject it unless it has an offset. */
+/** Refers to a job. */
 export interface JobPosition {
   /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
@@ -1188,7 +1187,7 @@ export interface ListJobsRequest {
   readonly search?: string | undefined;
   /** Also lists the dead letters that no longer belong to a job, such as those from before a reset, which have no position. Redriven jobs then have a `letter_offset` too. */
   readonly allLetters?: boolean | undefined;
-  /** With the state `waiting`: `delayed` lists only the delayed and postponed jobs, which have a `next_attempt_at_ms`, and `queued` only the others. Over gRPC, servers up to version 0.8.0 ignore it. */
+  /** With the state `waiting`: `delayed` lists only the delayed and postponed jobs, which have a `next_attempt_at_ms`, and `queued` only the others. */
   readonly only?: string | undefined;
 }
 
@@ -1363,7 +1362,6 @@ export interface ListedClient {
 export interface ClientReport {
   /** The server's name. */
   readonly name: string;
-  /** A release before 0.8.0 is `unsupported`. */
   readonly state: ClientReportState;
   /** The number of its least busy clients that did not fit into its report. */
   readonly omitted: number;
@@ -1512,9 +1510,9 @@ export interface ScheduleChange {
   readonly dedupeId?: string | undefined;
   /** The deduplication window for `dedupe_id`. Default: one hour. */
   readonly dedupeMs?: number | undefined;
-  /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. Over gRPC, servers up to version 0.4.0 ignore it. They reject the change if you also append ";skip" to `cron`. */
+  /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. The suffix ";skip" in `cron` has the same effect. */
   readonly overlap?: string | undefined;
-  /** The change is dropped while a job with this id is delayed, or some group has not ended it. It excludes `id` and `cron`. Over gRPC, servers up to version 0.7.0 ignore it. They reject the change if you also set `cron` to ";job". */
+  /** The change is dropped while a job with this id is delayed, or some group has not ended it. It excludes `id` and `cron`. A `cron` of ";job" is ignored. */
   readonly jobId?: string | undefined;
   /** A random string that makes a change with `job_id` safe to retry. A change with the same `job_id` and token returns the job that the first one added, even if that job has ended. */
   readonly callToken?: string | undefined;
@@ -1556,9 +1554,9 @@ export interface WorkSettings {
   readonly delayMsMax?: number | undefined;
   /** The duration of a lease, from 1 s to 1 h. Default: 30 s. */
   readonly leaseMs?: number | undefined;
-  /** The rate limit in leased records per second, shared by all calls with this setting. At least 0.001. Servers up to version 0.3.0 ignore it. */
+  /** The rate limit in leased records per second, shared by all calls with this setting. At least 0.001. */
   readonly ratePerSecond?: number | undefined;
-  /** The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as one. Servers up to version 0.3.0 ignore it. */
+  /** The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as one. */
   readonly groupConcurrency?: number | undefined;
 }
 
@@ -1575,7 +1573,7 @@ export interface WorkRequest {
   readonly maxLeases: number;
   /** The maximum number of records per lease, up to 1,000; 0 means 1. `none` allows only one. With `key` and more than one, a record can be redelivered after later records with its key were handled. */
   readonly runRecords: number;
-  /** The maximum number of records across all leases, which the worker handles as one batch. From 1 to 1,000. Servers up to version 0.3.0 ignore it. */
+  /** The maximum number of records across all leases, which the worker handles as one batch. From 1 to 1,000. */
   readonly maxRecords?: number | undefined;
   /** How long to wait for a lease, up to 30,000 ms. A call with results does not wait. */
   readonly waitMs: number;
@@ -1609,7 +1607,7 @@ export interface HeldRange {
   readonly to: number;
 }
 
-/** Why records of the group are not delivered. Servers up to version 0.3.0 never send it. */
+/** Why records of the group are not delivered. */
 export interface WorkWait {
   /** "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable", "unknown-job-id" or "records-deleted". Later versions may add reasons. */
   readonly reason: string;
@@ -1651,9 +1649,9 @@ export interface ScheduleResult {
   readonly atMs: number;
   /** The change was dropped, because its `dedupe_id` was already used within the deduplication window, or its `job_id` belongs to an unfinished job. The other fields then describe the original record. */
   readonly duplicate: boolean;
-  /** Identifies the job in calls such as GetJobState, together with `partition` and `offset` if those are set. Empty for a schedule, and below feature level 8. */
+  /** Identifies the job in calls such as GetJobState, together with `partition` and `offset` if those are set. Empty for a schedule. */
   readonly receipt?: string;
-  /** The record's offset. Not set for a delayed record, or below feature level 8. */
+  /** The record's offset. Not set for a delayed record. */
   readonly offset?: number;
   /** The term of the leader that appended the record. Set with `offset`. */
   readonly term?: number;
@@ -1733,7 +1731,7 @@ export interface ControlMethods {
   RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };
   /** Moves the first record of a stuck key to the dead-letter queue, which unblocks the key. */
   SkipRecord: { readonly request: SkipRecordRequest; readonly response: SkipRecordResponse };
-  /** Pauses or resumes a group, retries waiting records, or redrives or discards selected dead letters. The first call raises the log to feature level 5. */
+  /** Pauses or resumes a group, retries waiting records, or redrives or discards selected dead letters. */
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
   /** Returns the state of a record in a worker group. It needs the permission `consume`. */
   GetJobState: { readonly request: GetJobStateRequest; readonly response: JobReport };
@@ -1741,7 +1739,7 @@ export interface ControlMethods {
   GetJob: { readonly request: GetJobStateRequest; readonly response: GetJobResponse };
   /** Waits until at least one of the given jobs is finished, dead, cancelled or unknown. It needs the permission `consume`. */
   WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
-  /** Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord, and raise the log to feature level 8. */
+  /** Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord. */
   CancelJob: { readonly request: CancelJobRequest; readonly response: JobChange };
   /** Redrives a dead job, or runs a retrying or postponed job now. It needs the same permissions as RedriveGroup. */
   RetryJob: { readonly request: RetryJobRequest; readonly response: JobChange };
@@ -1759,6 +1757,6 @@ export interface ControlMethods {
   ListClients: { readonly request: ListClientsRequest; readonly response: ClientList };
   /** Lists the client quotas. Without the permission `monitor`, it lists only those of the caller and the defaults. */
   ListQuotas: { readonly request: ListQuotasRequest; readonly response: QuotaList };
-  /** Sets or deletes client quotas. The first quota raises the log to feature level 8. */
+  /** Sets or deletes client quotas. */
   SetQuotas: { readonly request: SetQuotasRequest; readonly response: SetQuotasResponse };
 }

@@ -182,7 +182,7 @@ export interface AppendResponse {
   readonly duplicate: boolean;
   /** The epoch of the topic; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
-  /** Names the entry that holds the records (see `receipt.ts`). Releases up to 0.7.0 return none. */
+  /** Names the entry that holds the records (see `receipt.ts`). */
   readonly receipt?: string | undefined;
   /**
    * True if the topic replaced the records' own timestamps with the append time, `timestampMs`. Set only in response to

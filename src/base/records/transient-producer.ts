@@ -6,8 +6,7 @@ import { producerNameBytesMax } from "../limits.ts";
 
 /**
  * The name to pass to `CreateProducer` to get a transient producer. It is deliberately one byte over the length limit,
- * so it cannot collide with an application's producer name. This also makes servers up to 0.5.0 reject the request,
- * instead of creating an ordinary producer that could evict another one.
+ * so it cannot collide with an application's producer name.
  */
 export const TRANSIENT_PRODUCER_NAME: string = "*".repeat(producerNameBytesMax + 1);
 

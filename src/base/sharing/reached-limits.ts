@@ -39,7 +39,7 @@ const REMEDIES = {
   producers: "Make the client reuse its producers, or give them names.",
   producer_batches: "Use fewer idempotent producers, or have each write to fewer partitions.",
   transient_batches:
-    "Reuse Node clients, or have each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only at feature level 7 or higher.",
+    "Reuse Node clients, or have each write to fewer partitions: beyond this limit, produce() is not idempotent.",
   transactional_ids:
     "Make the application reuse its transactional ids. Evicted ids are logged in the limit.reached event.",
   open_transactions:

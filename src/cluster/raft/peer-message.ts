@@ -41,10 +41,7 @@ export interface FetchedEntries extends Addressed {
    * them.
    */
   readonly entries: readonly Entry[];
-  /**
-   * Set if the responding replica cannot return the entry at `fromIndex` because its log starts at a later index.
-   * Earlier releases neither set nor read this flag.
-   */
+  /** Set if the responding replica cannot return the entry at `fromIndex` because its log starts at a later index. */
   readonly isDeleted?: true;
 }
 

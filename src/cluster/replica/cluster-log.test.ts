@@ -81,7 +81,6 @@ for (const role of ["leader", "follower"]) {
       const follower = {
         decides: false,
         consensus: replica.consensus,
-        levels: { isPlacementChecked: false, hasForwardedReceipts: true },
         leader: { name: "one", replicaId: 7 },
         onChange: () => undefined,
         transactions: replica.transactions,

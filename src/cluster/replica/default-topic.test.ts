@@ -33,7 +33,7 @@ test("an append that names default needs no topics, and its answer has no epoch"
   reader.onCommit(() => seen.push(reader.highWatermark));
   const answer = await topics.append(record, { to: { ...DEFAULT_TARGET, create: true } });
   assert.deepEqual([answer.topicEpoch, topicEpochOf(reader.topicId)], [undefined, undefined]);
-  assert.deepEqual([seen, replica.levels.current], [[1], 0]);
+  assert.deepEqual(seen, [1]);
   assert.equal((await reader.read(0, 1_000)).length, 1);
 });
 
@@ -53,7 +53,7 @@ test("records of default are removed by a log start, which needs no topics", asy
   const { replica } = await startFixture();
   await replica.appends.append(record);
   await replica.retention.removeBefore(DEFAULT_TARGET, 1);
-  assert.deepEqual([replica.partitions.default.lowestOffset, replica.levels.current], [1, 0]);
+  assert.equal(replica.partitions.default.lowestOffset, 1);
 });
 
 test("default has no part in an append to several topics", async () => {

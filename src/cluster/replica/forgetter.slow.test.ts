@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keepAlive, SPARSE_LEVEL } from "#base";
+import { keepAlive } from "#base";
 import { logSource, planRestore, runBackup } from "#storage/archive";
 import { encodeRemovals, erasedRangesMax } from "#storage/log";
 import type { Erasure } from "#storage/log";
@@ -31,18 +31,14 @@ function deleteClicks(replica: Replica): Promise<unknown> {
   return replica.appends.changeTopic({ kind: "delete", name: "clicks" });
 }
 
-test("ranges count while their records are stored, and only their forgetting raises the level", () =>
+test("ranges count while their records are stored", () =>
   withReplica(async (replica) => {
     const more = await fill(replica);
     const message = /A range counts towards the limit as long as its records are stored/;
     await assert.rejects(replica.eraser.eraseAll(more), { code: "RESOURCE_EXHAUSTED", message });
-    assert.ok(replica.levels.current < SPARSE_LEVEL);
     await deleteClicks(replica);
     await replica.eraser.eraseAll(more);
-    assert.deepEqual(
-      [replica.topicTable.erasures.count, replica.levels.current],
-      [1, SPARSE_LEVEL],
-    );
+    assert.equal(replica.topicTable.erasures.count, 1);
   }));
 
 test("an erasure without room waits for the archive, which keeps the ranges that it has not finished", (t) =>
@@ -58,21 +54,6 @@ test("an erasure without room waits for the archive, which keeps the ranges that
     await replica.eraser.eraseAll(more);
     assert.equal(replica.topicTable.erasures.count, erasedRangesMax - 10 + 1);
   }));
-
-test("below the level, nothing is forgotten, and the error says why", () =>
-  withReplica(
-    async (replica) => {
-      const more = await fill(replica);
-      await deleteClicks(replica);
-      const message =
-        /50000 ranges have been removed, but those ranges count toward the limit until the log reaches feature level 6 .*old-one/;
-      await assert.rejects(replica.eraser.eraseAll(more), { code: "RESOURCE_EXHAUSTED", message });
-    },
-    {
-      olderServers: (level) =>
-        level < SPARSE_LEVEL ? [] : [{ name: "old-one", hasAnswered: true }],
-    },
-  ));
 
 /** The entries that change a range, and whether the table has a range in its place afterwards. */
 const CHANGES: Record<string, { entries: (range: Erasure) => Uint8Array[]; stays: boolean }> = {

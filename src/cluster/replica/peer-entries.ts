@@ -2,7 +2,7 @@
  * Requests committed entries from other replicas, outside of Raft, and serves their requests. Raft only sends entries
  * to the end of a follower's log, so it cannot fill a gap before that.
  *
- * One message, `fetchEntries`, serves three purposes, so that older releases can decode all of them:
+ * One message, `fetchEntries`, serves three purposes:
  *
  * - Entries for a repair or a sparse snapshot (`ask`): `fromIndex` and `toIndex` form an inclusive range. The
  *   response contains a prefix of that range.

@@ -31,7 +31,7 @@ import {
 
 // --- start ----------------------------------------------------------------------------------------
 
-test("the leader of an empty log has term 1, and its first entry is a no-op", async (t) => {
+test("the leader of an empty log has term 1, and starts with a no-op and the feature level", async (t) => {
   const { log, producers } = await openLogFixture();
   const saves = t.mock.method(log, "saveHardState");
   await using replica = await Replica.start({ ...fixtureOptions, log, producers });
@@ -39,9 +39,12 @@ test("the leader of an empty log has term 1, and its first entry is a no-op", as
   assert.equal(replica.consensus.term, 1);
   assert.deepEqual(
     (await entriesOf(log)).map(({ type, term, index }) => ({ type, term, index })),
-    [{ type: ENTRY_TYPE.noop, term: 1, index: 1 }],
+    [
+      { type: ENTRY_TYPE.noop, term: 1, index: 1 },
+      { type: ENTRY_TYPE.featureLevel, term: 1, index: 2 },
+    ],
   );
-  assert.equal(log.commitIndex, 1);
+  assert.equal(log.commitIndex, 2);
   assert.equal((await replica.appends.append(record)).baseOffset, 0);
 });
 
@@ -119,7 +122,7 @@ test("nothing is acknowledged before it is durable", async () => {
   assert.equal(replica.partitions.default.highWatermark, 0);
   disk.release();
   const answer = { baseOffset: 0, recordCount: 1, term: 1, timestampMs: 1_000_000 };
-  assert.deepEqual(await append, { ...answer, duplicate: false, receipt: "c-1-2" });
+  assert.deepEqual(await append, { ...answer, duplicate: false, receipt: "c-1-3" });
   assert.equal(replica.partitions.default.highWatermark, 1);
 });
 

@@ -16,7 +16,6 @@ import {
   decodeBatch,
   encodeBatch,
   isInternalName,
-  SPARSE_LEVEL,
 } from "#base";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "#base";
 import * as baseLimits from "../../base/limits.ts";
@@ -82,13 +81,11 @@ test("the new topics of a stream are created together, each once and only if its
 test("an append creates a missing topic only if it asks for that", () =>
   withReplica(async (replica, log) => {
     await rejects(put(replica, "a", to("orders")), "UNKNOWN_LOG", true);
-    assert.equal(log.control.featureLevel, 0, "a log without topics keeps its feature level");
     const both = [
       put(replica, "a", to("orders", { create: true })),
       put(replica, "b", to("orders")),
     ];
     assert.deepEqual(await Promise.all(both), [0, 1]);
-    assert.equal(log.control.featureLevel, 1);
     const error = await rejects(put(replica, "a", to("order")), "UNKNOWN_LOG", true);
     assert.match(error.message, /did you mean "orders"/);
     await rejects(put(replica, "a", to("orders", { partition: 1 })), "UNKNOWN_LOG", true);
@@ -106,60 +103,11 @@ test("an append creates a missing topic only if it asks for that", () =>
     assert.equal(log.lastIndex, lastIndex, "no topic was created");
   }));
 
-test("topics are refused as long as a server does not know them, which is named", () =>
-  withReplica(
-    async (replica, log) => {
-      const refused = [
-        replica.appends.changeTopic({ kind: "create", name: "orders" }),
-        put(replica, "a", to("orders", { create: true })),
-      ];
-      for (const each of refused) {
-        assert.match((await rejects(each, "UNAVAILABLE", true)).message, /on two: upgrade/);
-      }
-      assert.equal(log.control.featureLevel, 0);
-    },
-    { olderServers: () => [{ name: "two", hasAnswered: true }] },
-  ));
-
-test("the topic of consumers raises the feature level once all servers support it", () => {
-  let olderLevel = 1;
-  return withReplica(
-    async (replica, log) => {
-      await put(replica, "a", to("orders", { create: true }));
-      const create = (): Promise<unknown> =>
-        put(replica, "a", to(CONSUMERS_TOPIC, { create: true }));
-      const { message } = await rejects(create(), "UNAVAILABLE", true);
-      assert.match(message, /^consumers need a newer version of proglog on two: upgrade/);
-      olderLevel = 2;
-      await put(replica, "a", to("stock", { create: true }));
-      assert.equal(log.control.featureLevel, 1, "without consumers, 0.2.0 can open the log");
-      await create();
-      assert.equal(log.control.featureLevel, 2);
-      assert.ok(isInternalName(CONSUMERS_TOPIC, replica.topicTable));
-    },
-    { olderServers: (level) => (level > olderLevel ? [{ name: "two", hasAnswered: true }] : []) },
-  );
-});
-
-test("background work raises the feature level once all servers support it, and no later entry lowers it", () => {
-  let older = [{ name: "two", hasAnswered: true }];
-  return withReplica(
-    async (replica, log) => {
-      assert.equal(await replica.levels.raise(SPARSE_LEVEL), false);
-      const direct = replica.appends.propose({ kind: "level", level: SPARSE_LEVEL }, {});
-      assert.match((await rejects(direct, "UNAVAILABLE", true)).message, / 0\.5\.0 .* on two/);
-      assert.deepEqual([log.control.featureLevel, replica.levels.wanted], [0, [SPARSE_LEVEL]]);
-      older = [];
-      const raised = replica.levels.raise(SPARSE_LEVEL);
-      await put(replica, "a", to("orders", { create: true }));
-      assert.deepEqual([await raised, log.control.featureLevel], [true, SPARSE_LEVEL]);
-      const { lastIndex } = log;
-      await replica.appends.propose({ kind: "level", level: SPARSE_LEVEL }, {});
-      assert.equal(log.lastIndex, lastIndex);
-    },
-    { olderServers: () => older },
-  );
-});
+test("the topic of consumers is created as an internal topic", () =>
+  withReplica(async (replica) => {
+    await put(replica, "a", to(CONSUMERS_TOPIC, { create: true }));
+    assert.ok(isInternalName(CONSUMERS_TOPIC, replica.topicTable));
+  }));
 
 test("a deleted topic is gone at once, and a new one with its name begins at 0", () =>
   withReplica(async (replica) => {

@@ -33,8 +33,7 @@ const SEQUENCE_MAX = 2_147_483_647;
 
 /**
  * Returns the topic and partition to pass to the leader with an append, or undefined for the `default` topic. That
- * topic needs no target, because its records have their own entry type. Also, a 0.1.0 leader rejects any forwarded
- * append that has a target.
+ * topic needs no target, because its records have their own entry type.
  */
 export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
   return isForDefault(to) ? undefined : to;

@@ -11,7 +11,7 @@ import type { TargetPartition } from "../target-partition.ts";
  * Collects the entries of a decision round until they are passed to the log, and tracks the last index and the next
  * offsets that result from them. Only this class chooses the entry type for an appended batch:
  *
- * - Each batch for the `default` topic gets its own `records` entry, as in release 0.1.0. The header of every entry,
+ * - Each batch for the `default` topic gets its own `records` entry. The header of every entry,
  *   whatever its type, contains the next offset of `default`.
  * - Batches for other topics become *parts* of a `topicRecords` entry. That entry stays *open* for further batches,
  *   because one entry for many small batches is cheaper than one entry each. It is *closed* before any other entry is

@@ -14,9 +14,8 @@ import type { CompactionLimits } from "./options.ts";
  * - `age`: the oldest uncompacted record has waited too long. The copy is written only if a record can be removed, or
  *   if there is a new tombstone.
  * - `tombstones`: tombstones have expired, or their expiry timer must be restarted. The copy is always written.
- * - `relocation`: the records must be moved to the end of the log. The copy is always written.
  */
-export type Cause = "size" | "age" | "tombstones" | "relocation";
+export type Cause = "size" | "age" | "tombstones";
 
 const REMOVED_FRACTION_MIN = 1 / 4;
 /** After a skipped or failed round, the retry delay is at least this multiple of the round's duration. */

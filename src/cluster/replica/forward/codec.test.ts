@@ -1,4 +1,4 @@
-/** The bytes are those of version 0.2.0, which can be the other side during an upgrade. */
+/** The bytes must not change, because the previous release can be the other side during an upgrade. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isTopicName } from "#base";
@@ -10,7 +10,6 @@ import {
   encodeForwardResults,
   encodeTargetedBatches,
   forwardedBytes,
-  withoutAssumptions,
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
 
@@ -107,7 +106,7 @@ test("truncated bytes, extra bytes and numbers above 2^53 are rejected", () => {
   assert.throws(() => decodeForwardResults(Uint8Array.of(5), 1), MALFORMED);
 });
 
-test("what a target assumes is forwarded, and left out for an older leader", () => {
+test("what a target assumes is forwarded", () => {
   const plain = { topic: "orders", partition: 2, create: true };
   const body = Uint8Array.of(1, 2, 3);
   const appendsTo = (to: typeof plain): ForwardedAppend[] => {
@@ -123,5 +122,4 @@ test("what a target assumes is forwarded, and left out for an older leader", () 
   const [one, several] = decodeForwardRequest(encoded(appendsTo(counted))).appends;
   assert.deepEqual(one?.to, counted);
   assert.deepEqual(decodeTargetedBatches(several?.body ?? body)[0]?.to, counted);
-  assert.deepEqual(encoded(appendsTo(counted).map(withoutAssumptions)), encoded(appendsTo(plain)));
 });

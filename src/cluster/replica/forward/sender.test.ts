@@ -36,7 +36,6 @@ class Local implements LocalReplica {
   term = 3;
   readonly consensus = this;
   readonly appends = this;
-  readonly levels = { isPlacementChecked: false, hasForwardedReceipts: false };
   leader: LocalReplica["leader"] = LEADER;
   readonly appended: { value: string; options: AppendOptions }[] = [];
   refusal: ProglogError | undefined;
@@ -118,7 +117,7 @@ const outcome = (answer: Promise<unknown>): Promise<string> =>
   );
 
 describe("appends on a follower", () => {
-  test("an append to default is sent without a target, which a leader of 0.1.0 would reject", async () => {
+  test("an append to default is sent without a target", async () => {
     const { forwarder: at, asked } = forwarder(new Local());
     const appendTo = (partition: number): Promise<string> =>
       outcome(at.append({ value: bytes("a") }, { to: { topic: "default", partition } }));
@@ -306,25 +305,17 @@ describe("appends on a follower", () => {
     );
   });
 
-  test("the client id and the connection reach a leader that can decode them", async () => {
-    const origins = [];
-    for (const isCurrent of [true, false]) {
-      const follower = new Local();
-      follower.levels.hasForwardedReceipts = isCurrent;
-      const { forwarder: at, asked } = forwarder(follower);
-      const origin = { subject: "a", clientId: "shop", connection: "h:1", deadlineMs: undefined };
-      void at.append({ value: null }, { origin });
-      await tick();
-      const local = Object.assign(new Local(), { decides: true });
-      const leader = new ForwardedAppends({ local, clock: systemClock, observer: silentObserver });
-      await leader.respond(encodeForwardRequest(asked[0]?.request ?? assert.fail()), 2);
-      const { clientId, connection } = local.appended[0]?.options.origin ?? assert.fail();
-      origins.push([clientId, connection]);
-    }
-    assert.deepEqual(origins, [
-      ["shop", "2/h:1"],
-      [undefined, undefined],
-    ]);
+  test("the client id and the connection reach the leader", async () => {
+    const follower = new Local();
+    const { forwarder: at, asked } = forwarder(follower);
+    const origin = { subject: "a", clientId: "shop", connection: "h:1", deadlineMs: undefined };
+    void at.append({ value: null }, { origin });
+    await tick();
+    const local = Object.assign(new Local(), { decides: true });
+    const leader = new ForwardedAppends({ local, clock: systemClock, observer: silentObserver });
+    await leader.respond(encodeForwardRequest(asked[0]?.request ?? assert.fail()), 2);
+    const { clientId, connection } = local.appended[0]?.options.origin ?? assert.fail();
+    assert.deepEqual([clientId, connection], ["shop", "2/h:1"]);
   });
 });
 
@@ -332,7 +323,6 @@ describe("small appends of several clients", () => {
   /** `send` appends for each `principal/client id` at the same time, and returns the clients in each request. */
   function follower() {
     const local = new Local();
-    local.levels.hasForwardedReceipts = true;
     const time = { nowMs: 0 };
     const clock = { now: () => 0, monotonic: () => time.nowMs } as Clock;
     const { forwarder: at, asked } = forwarder(local, false, clock);

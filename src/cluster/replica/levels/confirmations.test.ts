@@ -2,31 +2,44 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { soleVoter } from "#base";
 import * as limits from "../limits.ts";
-import { RiseConfirmations, UnconfirmedRise } from "./confirmations.ts";
-import type { RiseConfirmationsDeps } from "./confirmations.ts";
+import { FakeClock } from "../testing/harness.ts";
+import { confirmRise } from "./confirmations.ts";
 
-for (const cause of ["age", "term"]) {
-  test(`a confirmation that is outdated by its ${cause} is repeated, but not forever`, async () => {
-    const consensus = {
-      term: 1,
-      timeoutMs: 1,
-      configuration: soleVoter({ name: "b", replicaId: 2 }),
-    };
-    let nowMs = 0;
-    const confirmations = new RiseConfirmations({
-      replicaId: 1,
-      consensus,
-      members: { isChanging: false, settled: () => Promise.resolve() },
-      rules: { rejection: () => undefined, needsConfirmation: () => true },
-      askServer: () => Promise.resolve(true),
-      clock: { monotonic: () => nowMs },
-    } as unknown as RiseConfirmationsDeps);
-    const latest = await confirmations.confirm();
-    const after = (count: number) => confirmations.rejection(8, { latest, count }, false);
-    assert.equal(after(1), undefined);
-    if (cause === "age") nowMs = limits.riseConfirmationAgeMsMax;
-    else consensus.term = 2;
-    assert.ok(after(limits.riseConfirmationsMax - 1) instanceof UnconfirmedRise);
-    assert.match(after(limits.riseConfirmationsMax)?.message ?? "", /retry later$/);
+const B = { name: "b", replicaId: 2 };
+
+function leader() {
+  return {
+    replicaId: 1,
+    consensus: { term: 1, timeoutMs: 1, configuration: soleVoter(B) },
+    members: { isChanging: false, settled: () => Promise.resolve() },
+    askServer: () => Promise.resolve(true),
+    clock: new FakeClock(),
+  };
+}
+
+const CAUSES: Record<string, (deps: ReturnType<typeof leader>) => unknown> = {
+  "its age": ({ clock }) => clock.advance(limits.riseConfirmationAgeMsMax),
+  "an election": ({ consensus }) => (consensus.term = 2),
+  "a new configuration": ({ consensus }) => (consensus.configuration = soleVoter(B)),
+  "a pending membership change": ({ members }) => (members.isChanging = true),
+};
+
+for (const [cause, outdate] of Object.entries(CAUSES)) {
+  test(`a confirmation is outdated by ${cause}`, async () => {
+    const deps = leader();
+    const verify = await confirmRise(deps);
+    verify();
+    outdate(deps);
+    assert.throws(verify, { code: "UNAVAILABLE", notAppended: true, message: /try again$/ });
   });
 }
+
+test("a learner that does not respond is named", async () => {
+  const deps = leader();
+  deps.consensus.configuration = { ...soleVoter(B), learners: [{ name: "c", replicaId: 3 }] };
+  const confirmed = confirmRise({
+    ...deps,
+    askServer: ({ name }) => Promise.resolve(name !== "c"),
+  });
+  await assert.rejects(confirmed, { message: /no response from c: /, details: { servers: "c" } });
+});

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { PRODUCER_EXPIRY_LEVEL, silentObserver, TRANSIENT_PRODUCER_NAME } from "#base";
+import { silentObserver, TRANSIENT_PRODUCER_NAME } from "#base";
 import type { Clock, Observer } from "#base";
 import type { Log } from "#storage/log";
 import { Cluster } from "../../../../test/replica/cluster.ts";
@@ -19,10 +19,10 @@ const HOUR_MS = 3_600_000;
 const { transientExpiryIntervalMs: INTERVAL_MS, transientIdleMs: IDLE_MS } = limits;
 /** Its transient half holds 1,000 rows, which one round of decisions can add. */
 const SMALL_TABLE_BYTES = 128_000;
-const HELD: Partial<ReplicaOptions> = {
-  olderServers: (level) =>
-    level < PRODUCER_EXPIRY_LEVEL ? [] : [{ name: "b", hasAnswered: true, isHolding: true }],
-};
+
+function preventExpiry(t: TestContext): void {
+  t.mock.method(ProducerExpiry.prototype, "committed", () => undefined);
+}
 
 interface Leader {
   readonly replica: Replica;
@@ -154,14 +154,8 @@ test("finished clients that have filled the table make room for the next one imm
     { producers: new ProducerTable(100, 1, SMALL_TABLE_BYTES) },
   ));
 
-test("a few clients do not raise the feature level", () =>
-  withLeader(async ({ replica, run, pass }) => {
-    await run(50);
-    await pass(2 * IDLE_MS);
-    assert.deepEqual(replica.levels.wanted, []);
-  }));
-
-test("while the level is held, nothing expires, and the reports name the transient batches", () => {
+test("until producers expire, the reports name the transient batches", (t) => {
+  preventExpiry(t);
   const events = new Set<string>();
   const log: Observer["log"] = (_level, event, { limit, table } = {}) => {
     if ((limit ?? table) !== undefined) events.add(`${event} ${limit ?? table}`);
@@ -171,7 +165,6 @@ test("while the level is held, nothing expires, and the reports name the transie
       const first = await run(1_024);
       await pass(2 * IDLE_MS);
       assert.equal(await first.send(0, 0), "duplicate");
-      assert.deepEqual(replica.levels.wanted, [PRODUCER_EXPIRY_LEVEL]);
       // This client takes over the idle id, and with it the room of its rows.
       await run(0);
       const stamp = { ...(await run(0)).identity, sequence: 0 };
@@ -184,16 +177,16 @@ test("while the level is held, nothing expires, and the reports name the transie
       );
     },
     {
-      ...HELD,
       producers: new ProducerTable(100, 1, SMALL_TABLE_BYTES),
       observer: { ...silentObserver, log },
     },
   );
 });
 
-test("the late retry of a first batch is rejected after a full table has evicted its row", () =>
+test("the late retry of a first batch is rejected after a full table has evicted its row", (t) =>
   withLeader(
     async ({ run, jump }) => {
+      preventExpiry(t);
       const frozen = await run(1);
       for (const name of ["a", "b"]) {
         jump(HOUR_MS);
@@ -203,7 +196,7 @@ test("the late retry of a first batch is rejected after a full table has evicted
       jump(HOUR_MS);
       assert.equal(await (await run(0)).send(0), "appended");
     },
-    { ...HELD, producers: new ProducerTable(100, 1, 6_400) },
+    { producers: new ProducerTable(100, 1, 6_400) },
   ));
 
 for (const isRestored of [false, true]) {
@@ -211,7 +204,6 @@ for (const isRestored of [false, true]) {
   test(`a producer that has lost only its oldest row cannot repeat that batch${when}`, () =>
     withLeader(
       async ({ replica, producers, log, run, jump }) => {
-        await replica.levels.raise(PRODUCER_EXPIRY_LEVEL);
         const frozen = await run(1);
         await run(10, "a");
         await run(10);
@@ -234,9 +226,7 @@ for (const isRestored of [false, true]) {
 test("an eviction is remembered after an expiry has emptied the table, and after restarts", (t) =>
   withLeader(
     async ({ replica, producers, log, run, jump }) => {
-      await replica.levels.raise(PRODUCER_EXPIRY_LEVEL);
-      // As while the feature level was held.
-      t.mock.method(ProducerExpiry.prototype, "committed", () => undefined);
+      preventExpiry(t);
       const frozen = await run(1);
       const writers = [await run(0), await run(0), await run(0), await run(0)];
       for (const writer of writers) {
@@ -270,7 +260,6 @@ test("a producer that is older than all rows can begin another partition after a
 test("after a clock jump, a crowded table keeps the producers that were active before it", () =>
   withLeader(
     async ({ replica, run, jump }) => {
-      await replica.levels.raise(PRODUCER_EXPIRY_LEVEL);
       const live = await run(0);
       const finished = await run(10);
       jump(HOUR_MS);
@@ -286,8 +275,7 @@ test("after a clock jump, a crowded table keeps the producers that were active b
 test("a failover does not delay the expiry, and it survives a crash of all servers", async () => {
   await using cluster = await Cluster.start();
   const first = await cluster.leader();
-  const { appends, levels } = first.running;
-  await cluster.wait(levels.raise(PRODUCER_EXPIRY_LEVEL));
+  const { appends } = first.running;
   const producer = await cluster.wait(appends.createProducer(TRANSIENT_PRODUCER_NAME));
   const options = {
     stamp: { ...producer, sequence: 0 },

@@ -250,7 +250,7 @@ test("a producer created by a version without owners fences the earlier one with
   const feed = new Feed();
   const before = feed.create("orders", "alice");
   feed.records(1, { ...before, sequence: 0 });
-  // A 0.1.0 leader does not find the name of a producer with an owner.
+  // A stored log can have a producer without an owner after one that has the same name.
   const after = feed.create("orders");
   assert.notEqual(after.id, before.id);
   const at = (table: ProducerTable, stamp: typeof before, sequence: number): unknown =>

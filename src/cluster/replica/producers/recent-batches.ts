@@ -44,7 +44,7 @@ export interface CapacityRequest {
  * recent row is evicted as long as all recent rows fit.
  *
  * Only the leader uses these counts, to accept or reject batches. They do not affect how entries are applied, so the
- * table stays identical to that of version 0.2.0 servers.
+ * table is identical on all replicas.
  */
 export class RecentBatches {
   readonly #capacityBytes: number;

@@ -23,8 +23,8 @@ export interface TransientUse {
  * Keeps transient producers from evicting the other producers of a `ProducerTable`. A transient producer is one that
  * the Node client creates implicitly, to make its `produce()` calls idempotent.
  *
- * The table's eviction rule must match that of older releases, or the replicas of a mixed-version cluster would
- * diverge. So the leader frees space through a rule that all releases share: a `producerCreated` entry replaces the
+ * The table's eviction rule cannot change, because stored logs must replay to the same table.
+ * So the leader frees space through another rule: a `producerCreated` entry replaces the
  * producer with the same id, and also the producer with the same stored name.
  */
 export class TransientProducers {

@@ -300,8 +300,8 @@ test("other appends can write neither transactional batches nor markers, nor use
 test("an idempotent producer from another cluster keeps its sequences beside one with its id", () =>
   withTopics(async (replica, log) => {
     const foreign = new Client(replica, 1);
-    // Its own entry, its batch and the feature level come first.
-    foreign.producer = { id: log.lastIndex + 4, epoch: 0 };
+    // Its own entry and its batch come first.
+    foreign.producer = { id: log.lastIndex + 3, epoch: 0 };
     const options = { to: ORDERS, adoptsProducer: true };
     await replica.appends.appendBatch(foreign.batch("a", 0), options);
     const client = await new Client(replica, 2).init();
@@ -402,26 +402,6 @@ test("after a failed write, a sole voter aborts an expired transaction without a
     { ...realDisk, open },
   );
 });
-
-for (const use of ["a transactional id", "a gap batch"]) {
-  test(`${use} raises the feature level, once all servers support it`, () => {
-    let older = [{ name: "two", hasAnswered: true }];
-    return withTopics(
-      async (replica) => {
-        const attempt = (): Promise<unknown> =>
-          use === "a gap batch"
-            ? replica.appends.appendAll([{ to: ORDERS, batch: gapBatch(0, 3), expectedOffset: 0 }])
-            : new Client(replica, 1).init();
-        assert.match((await rejects(attempt(), "UNAVAILABLE", true)).message, /on two: upgrade/);
-        assert.equal(replica.levels.current, 1);
-        older = [];
-        await attempt();
-        assert.equal(replica.levels.current, 3);
-      },
-      { olderServers: (level) => (level === 3 ? older : []) },
-    );
-  });
-}
 
 test("only an exact gap batch with an expected offset is stored", () =>
   withTopics(async (replica) => {

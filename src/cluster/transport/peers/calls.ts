@@ -252,7 +252,7 @@ export class PeerCalls {
   /**
    * Tells the peers that this server is shutting down, so that they stop sending it new calls. Waits up to
    * `limits.peerStoppingMsMax` for them to receive the replies to their pending calls. Closing the connections earlier
-   * would leave those calls with an unknown outcome. Peers that run a release before 0.4.0 reject the announcement.
+   * would leave those calls with an unknown outcome.
    */
   async announceStop(peers: readonly ConfigurationMember[]): Promise<void> {
     const options = { timeoutMs: limits.peerStoppingMsMax };

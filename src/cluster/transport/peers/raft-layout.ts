@@ -38,10 +38,7 @@ export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
   transferLeadership: { code: 29, numbers: ["target"] },
 };
 
-/**
- * The wire code of an `installSnapshot` with a sparse snapshot. A flag would be unsafe: older releases would ignore it
- * and replace their whole log, as for an ordinary snapshot. An unknown code makes them reject the message instead.
- */
+/** The wire code of an `installSnapshot` with a sparse snapshot, which must not replace the whole log. */
 export const SPARSE_SNAPSHOT_CODE = 30;
 
 /** The wire codes of messages that do not come from the Raft core. */

@@ -71,7 +71,7 @@ export type Member = Message<"cluster.v1.Member"> & {
   release?: ServerRelease | undefined;
 
   /**
-   * Set only in status responses. Absent if the member has not reported it, as with release 0.6.0 and earlier.
+   * Set only in status responses. Absent if the member has not reported it.
    *
    * @generated from field: optional cluster.v1.MemoryStatus memory = 9;
    */
@@ -127,7 +127,7 @@ export const MemoryStatusSchema: GenMessage<MemoryStatus> = /*@__PURE__*/
  */
 export type ServerRelease = Message<"cluster.v1.ServerRelease"> & {
   /**
-   * Empty for release 0.4.0 and earlier, which do not report their version.
+   * The version, such as `0.9.0`.
    *
    * @generated from field: string version = 1;
    */
@@ -286,21 +286,19 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
   warnings: Warning[];
 
   /**
-   * Absent if the responding server runs release 0.2.0 or earlier.
-   *
    * @generated from field: cluster.v1.Storage storage = 13;
    */
   storage?: Storage | undefined;
 
   /**
-   * The feature level of the log. Absent if the responding server runs release 0.4.0 or earlier.
+   * The feature level of the log.
    *
    * @generated from field: optional uint32 feature_level = 15;
    */
   featureLevel?: number | undefined;
 
   /**
-   * The oldest release that can open the log, such as `0.8.0`. Absent in release 0.8.0 and earlier.
+   * The oldest release that can open the log, such as `0.9.0`.
    *
    * @generated from field: optional string oldest_release = 16;
    */
@@ -308,7 +306,7 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
 
   /**
    * Whether the log stays below this release's highest feature level until `proglog cluster finalize` raises it. This
-   * is not a fault. Absent in release 0.8.0 and earlier.
+   * is not a fault.
    *
    * @generated from field: optional bool needs_finalize = 17;
    */
@@ -647,14 +645,14 @@ export type ServerStatus = Message<"cluster.v1.ServerStatus"> & {
   warnings: Warning[];
 
   /**
-   * The feature level of the log. Absent if the server runs release 0.4.0.
+   * The feature level of the log.
    *
    * @generated from field: optional uint32 feature_level = 16;
    */
   featureLevel?: number | undefined;
 
   /**
-   * The oldest release that can open the log, such as `0.8.0`. Absent in release 0.8.0 and earlier.
+   * The oldest release that can open the log, such as `0.9.0`.
    *
    * @generated from field: optional string oldest_release = 17;
    */
@@ -662,7 +660,7 @@ export type ServerStatus = Message<"cluster.v1.ServerStatus"> & {
 
   /**
    * Whether the log stays below this release's highest feature level until `proglog cluster finalize` raises it. This
-   * is not a fault. Absent in release 0.8.0 and earlier.
+   * is not a fault.
    *
    * @generated from field: optional bool needs_finalize = 18;
    */
@@ -1559,15 +1557,14 @@ export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
 
   /**
    * If not 0, the call fails unless the topic has this epoch, which protects a topic that was recreated under the same
-   * name. Release 0.2.0 ignores this field.
+   * name.
    *
    * @generated from field: uint64 topic_epoch = 2;
    */
   topicEpoch: bigint;
 
   /**
-   * Fail if the server stores its own state in the topic, unless that state is damaged. Release 0.4.0 ignores this
-   * field.
+   * Fail if the server stores its own state in the topic, unless that state is damaged.
    *
    * @generated from field: optional bool spare_internal = 3;
    */
@@ -1800,7 +1797,7 @@ export const EraseRecordsRequestSchema: GenMessage<EraseRecordsRequest> = /*@__P
 export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & {
   /**
    * The number of tombstones that were appended to keep a key in a compacted topic from reverting to its previous
-   * value. They have the keys of erased records. Servers up to version 0.3.0 append none.
+   * value. They have the keys of erased records.
    *
    * @generated from field: uint32 tombstones = 1;
    */
@@ -2234,7 +2231,7 @@ export type GetPendingRequest = Message<"cluster.v1.GetPendingRequest"> & {
   id: string;
 
   /**
-   * The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`.
+   * The id of a delayed job.
    *
    * @generated from field: optional string job_id = 2;
    */
@@ -2436,7 +2433,7 @@ export type RescheduleRequest = Message<"cluster.v1.RescheduleRequest"> & {
   atMs?: bigint | undefined;
 
   /**
-   * The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`.
+   * The id of a delayed job.
    *
    * @generated from field: optional string job_id = 4;
    */
@@ -2474,7 +2471,7 @@ export type TryCancelRequest = Message<"cluster.v1.TryCancelRequest"> & {
   id: string;
 
   /**
-   * The id of a delayed job. Servers up to version 0.8.0 reject a request without `id`.
+   * The id of a delayed job.
    *
    * @generated from field: optional string job_id = 2;
    */
@@ -3173,7 +3170,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   settled: GroupRange[];
 
   /**
-   * Counters from which you can compute rates. Servers up to release 0.5.0 omit them.
+   * Counters from which you can compute rates.
    *
    * @generated from field: optional cluster.v1.GroupCounters counters = 16;
    */
@@ -3350,7 +3347,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
   error: string;
 
   /**
-   * The lane's state. Servers up to release 0.3.0 omit it.
+   * The lane's state.
    *
    * @generated from field: cluster.v1.GroupLaneState state = 10;
    */
@@ -3365,7 +3362,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
 
   /**
    * The first 256 bytes of the record's key, read as UTF-8. Absent if the record has no key, the client may not
-   * consume it, or the leader could not read it promptly. Servers up to release 0.5.0 omit it.
+   * consume it, or the leader could not read it promptly.
    *
    * @generated from field: optional string key = 12;
    */
@@ -3452,8 +3449,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
   end: bigint;
 
   /**
-   * The number of records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. Only a
-   * 0.2.0 server omits it, if no offset is committed.
+   * The number of records from `committed`, or from the lowest offset, to `end`. Deleted records do not count.
    *
    * @generated from field: optional uint64 lag_records = 5;
    */
@@ -3566,7 +3562,7 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
   partitions: ResetPartition[];
 
   /**
-   * The topic name. Empty if the server runs 0.2.0.
+   * The topic name.
    *
    * @generated from field: string topic = 2;
    */
@@ -3872,7 +3868,7 @@ export const WaitForJobsRequestSchema: GenMessage<WaitForJobsRequest> = /*@__PUR
   messageDesc(file_cluster_v1_cluster, 94);
 
 /**
- * Refers to a job. Servers up to version 0.7.0 reject it unless it has an offset.
+ * Refers to a job.
  *
  * @generated from message cluster.v1.JobPosition
  */
@@ -4032,15 +4028,14 @@ export type JobReport = Message<"cluster.v1.JobReport"> & {
   groupMissing: boolean;
 
   /**
-   * In the response to a wait: the index of this job in the request. Servers up to version 0.7.0 omit it.
+   * In the response to a wait: the index of this job in the request.
    *
    * @generated from field: optional uint32 index = 13;
    */
   index?: number | undefined;
 
   /**
-   * Only over HTTP, for a request without `receipt` and `job_id`: the job was cancelled. Its `state` is then `unknown`,
-   * because clients up to version 0.7.0 do not expect `cancelled`.
+   * The job was cancelled. Only servers of release 0.9.0 set this, over HTTP, together with the state `unknown`.
    *
    * @generated from field: bool cancelled = 14;
    */
@@ -4460,7 +4455,7 @@ export type ListJobsRequest = Message<"cluster.v1.ListJobsRequest"> & {
 
   /**
    * With the state `waiting`: `delayed` lists only the delayed and postponed jobs, which have a `next_attempt_at_ms`, and
-   * `queued` only the others. Over gRPC, servers up to version 0.8.0 ignore it.
+   * `queued` only the others.
    *
    * @generated from field: optional string only = 7;
    */
@@ -4975,8 +4970,7 @@ export type BackupRequest = Message<"cluster.v1.BackupRequest"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * The highest feature level that the client supports. From level 6 on, a server rejects the barrier of a client
-   * below its own level.
+   * The highest feature level that the client supports. A server rejects the barrier of a client below its own level.
    *
    * @generated from field: uint32 feature_level_max = 4;
    */
@@ -5502,8 +5496,6 @@ export type ClientReport = Message<"cluster.v1.ClientReport"> & {
   name: string;
 
   /**
-   * A release before 0.8.0 is `unsupported`.
-   *
    * @generated from field: cluster.v1.ClientReportState state = 2;
    */
   state: ClientReportState;
@@ -5731,8 +5723,6 @@ export const GroupSortSchema: GenEnum<GroupSort> = /*@__PURE__*/
  */
 export const GroupKind = {
   /**
-   * Sent by 0.2.0 servers, which have only Kafka groups.
-   *
    * @generated from enum value: GROUP_KIND_UNSPECIFIED = 0;
    */
   UNSPECIFIED: 0,
@@ -5957,6 +5947,8 @@ export const ClientReportState = {
   UNREACHABLE: 2,
 
   /**
+   * The server does not report its clients.
+   *
    * @generated from enum value: CLIENT_REPORT_STATE_UNSUPPORTED = 3;
    */
   UNSUPPORTED: 3,
@@ -6297,8 +6289,7 @@ export const Cluster: GenService<{
     output: typeof SkipRecordResponseSchema;
   },
   /**
-   * Pauses or resumes a group, retries waiting records, or redrives or discards selected dead letters. The first
-   * call raises the log to feature level 5.
+   * Pauses or resumes a group, retries waiting records, or redrives or discards selected dead letters.
    *
    * @generated from rpc cluster.v1.Cluster.ChangeGroup
    */
@@ -6339,7 +6330,7 @@ export const Cluster: GenService<{
   },
   /**
    * Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission
-   * `produce`. Other jobs need the same permission as SkipRecord, and raise the log to feature level 8.
+   * `produce`. Other jobs need the same permission as SkipRecord.
    *
    * @generated from rpc cluster.v1.Cluster.CancelJob
    */
@@ -6432,7 +6423,7 @@ export const Cluster: GenService<{
     output: typeof QuotaListSchema;
   },
   /**
-   * Sets or deletes client quotas. The first quota raises the log to feature level 8.
+   * Sets or deletes client quotas.
    *
    * @generated from rpc cluster.v1.Cluster.SetQuotas
    */
@@ -6446,7 +6437,7 @@ export const Cluster: GenService<{
 
 /**
  * Carries the calls that wait for a job's result on streams, as log.v1.Log's WorkStream does for Work. They need the
- * permission `consume`. Servers up to version 0.8.0 do not support this service.
+ * permission `consume`.
  *
  * @generated from service cluster.v1.JobStreams
  */

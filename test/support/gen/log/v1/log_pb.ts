@@ -164,7 +164,7 @@ export type ProduceRequest = Message<"log.v1.ProduceRequest"> & {
 
   /**
    * Instead of `record`: up to 512 records of 1 MiB in total, which are appended as one batch. The
-   * response has the first offset and the server's time. Servers up to version 0.5.0 reject the request.
+   * response has the first offset and the server's time.
    *
    * @generated from field: repeated log.v1.Record records = 13;
    */
@@ -186,8 +186,7 @@ export type ProduceRequest = Message<"log.v1.ProduceRequest"> & {
 
   /**
    * The partition count that the client assumed when it chose `partition`, or 0 to skip the check. If the topic has a
-   * different count, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`. Servers up to
-   * version 0.3.0 ignore it.
+   * different count, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`.
    *
    * @generated from field: uint32 partition_count = 24;
    */
@@ -195,7 +194,7 @@ export type ProduceRequest = Message<"log.v1.ProduceRequest"> & {
 
   /**
    * Whether the client assumed that the topic has priorities when it chose `partition`. If that is wrong, the request
-   * fails with UNKNOWN_LOG and the details `has_priorities` and `partitions`. Servers up to version 0.8.0 ignore it.
+   * fails with UNKNOWN_LOG and the details `has_priorities` and `partitions`.
    *
    * @generated from field: optional bool assumes_priorities = 25;
    */
@@ -330,7 +329,7 @@ export type ProduceResponse = Message<"log.v1.ProduceResponse"> & {
 
   /**
    * Send this with the offset to GetJobState and WaitForJobs. It distinguishes the record from others that get its
-   * offset after a restore, or in a recreated topic. Empty up to version 0.7.0.
+   * offset after a restore, or in a recreated topic.
    *
    * @generated from field: string receipt = 14;
    */
@@ -601,8 +600,7 @@ export type ProduceBatchRequest = Message<"log.v1.ProduceBatchRequest"> & {
 
   /**
    * The partition count that the client assumed when it chose `partition`, or 0 to skip the check. If the topic has a
-   * different count, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`. Servers up to
-   * version 0.3.0 ignore it.
+   * different count, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`.
    *
    * @generated from field: uint32 partition_count = 24;
    */
@@ -1025,7 +1023,7 @@ export type ConsumeBatchResponse = Message<"log.v1.ConsumeBatchResponse"> & {
   topicEpoch: bigint;
 
   /**
-   * The partition of the batches. Absent up to version 0.3.0.
+   * The partition of the batches.
    *
    * @generated from field: uint32 partition = 21;
    */
@@ -1130,7 +1128,6 @@ export type CreateProducerRequest = Message<"log.v1.CreateProducerRequest"> & {
   /**
    * A known name keeps its id and gets a higher epoch, which fences the earlier producer with that name. An empty name
    * gets a new id. A name of 257 asterisks registers a transient producer, which the servers evict before any other.
-   * Servers up to version 0.5.0 reject that name.
    *
    * @generated from field: string name = 1;
    */
@@ -1206,7 +1203,7 @@ export type GetOffsetsRequest = Message<"log.v1.GetOffsetsRequest"> & {
   topicEpochMin: bigint;
 
   /**
-   * Also return `partitions`. Servers up to version 0.3.0 ignore it.
+   * Also return `partitions`.
    *
    * @generated from field: bool all_partitions = 30;
    */
@@ -1246,7 +1243,7 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
   atTimestamp?: bigint | undefined;
 
   /**
-   * The consistency of the request. Servers of version 0.1.0 always return STALE.
+   * The consistency of the request.
    *
    * @generated from field: log.v1.Consistency consistency = 4;
    */
@@ -1261,7 +1258,7 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
 
   /**
    * The offset after the last record that is neither aborted nor in an open transaction. Set only with `stable`. If it
-   * is higher than `stable`, a read that ends at `stable` misses committed records. Absent up to version 0.3.0.
+   * is higher than `stable`, a read that ends at `stable` misses committed records.
    *
    * @generated from field: optional uint64 visible_end = 6;
    */
@@ -1269,7 +1266,7 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
 
   /**
    * Changes after each erasure in the partition, which tells a cache to reload its records. 0 if the log has no known
-   * erasure, and up to version 0.3.0.
+   * erasure.
    *
    * @generated from field: uint64 last_erasure = 7;
    */
@@ -1345,8 +1342,7 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
   runRecords: number;
 
   /**
-   * The maximum number of records across all leases, which the worker handles as one batch. From 1 to 1,000. Servers up
-   * to version 0.3.0 ignore it.
+   * The maximum number of records across all leases, which the worker handles as one batch. From 1 to 1,000.
    *
    * @generated from field: optional uint32 max_records = 9;
    */
@@ -1469,8 +1465,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
   leaseMs?: number | undefined;
 
   /**
-   * The rate limit in leased records per second, shared by all calls with this setting. At least 0.001. Servers up to
-   * version 0.3.0 ignore it.
+   * The rate limit in leased records per second, shared by all calls with this setting. At least 0.001.
    *
    * @generated from field: optional double rate_per_second = 10;
    */
@@ -1478,7 +1473,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
 
   /**
    * The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as
-   * one. Servers up to version 0.3.0 ignore it.
+   * one.
    *
    * @generated from field: optional uint32 group_concurrency = 11;
    */
@@ -1725,7 +1720,7 @@ export type WorkOutput = Message<"log.v1.WorkOutput"> & {
 
   /**
    * An output with a delay or a `job_id`, which replaces `record` and `partition`. It cannot have `cron` or
-   * `dedupe_id`. Servers of release 0.3.0 reject it.
+   * `dedupe_id`.
    *
    * @generated from field: log.v1.ScheduleChange delayed = 2;
    */
@@ -1819,7 +1814,7 @@ export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 34);
 
 /**
- * Why records of the group are not delivered. Servers up to version 0.3.0 never send it.
+ * Why records of the group are not delivered.
  *
  * @generated from message log.v1.WorkWait
  */
@@ -1848,7 +1843,7 @@ export const WorkWaitSchema: GenMessage<WorkWait> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 35);
 
 /**
- * The records that a read omits because of open transactions. Servers up to version 0.3.0 never send it.
+ * The records that a read omits because of open transactions.
  *
  * @generated from message log.v1.HeldBack
  */
@@ -2456,8 +2451,8 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   dedupeMs?: bigint | undefined;
 
   /**
-   * With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. Over
-   * gRPC, servers up to version 0.4.0 ignore it. They reject the change if you also append ";skip" to `cron`.
+   * With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. The
+   * suffix ";skip" in `cron` has the same effect.
    *
    * @generated from field: string overlap = 10;
    */
@@ -2465,8 +2460,7 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
 
   /**
    * The change is dropped while a job with this id is delayed, or some group has not ended it. It excludes
-   * `id` and `cron`. Over gRPC, servers up to version 0.7.0 ignore it. They reject the change if you also set `cron` to
-   * ";job".
+   * `id` and `cron`. A `cron` of ";job" is ignored.
    *
    * @generated from field: string job_id = 11;
    */
@@ -2550,14 +2544,14 @@ export type ScheduleResult = Message<"log.v1.ScheduleResult"> & {
 
   /**
    * Identifies the job in calls such as GetJobState, together with `partition` and `offset` if those are set. Empty for
-   * a schedule, and below feature level 8.
+   * a schedule.
    *
    * @generated from field: string receipt = 4;
    */
   receipt: string;
 
   /**
-   * The record's offset. Not set for a delayed record, or below feature level 8.
+   * The record's offset. Not set for a delayed record.
    *
    * @generated from field: optional uint64 offset = 5;
    */
@@ -2829,8 +2823,7 @@ export const Log: GenService<{
     output: typeof SearchResponseSchema;
   },
   /**
-   * Appends records after a delay, on a schedule or with deduplication, or cancels pending records. The first call
-   * raises the log to feature level 5.
+   * Appends records after a delay, on a schedule or with deduplication, or cancels pending records.
    *
    * @generated from rpc log.v1.Log.Schedule
    */
@@ -2840,7 +2833,7 @@ export const Log: GenService<{
     output: typeof ScheduleResponseSchema;
   },
   /**
-   * Carries Schedule calls on one stream, as WorkStream does for Work. Servers up to version 0.7.0 do not support it.
+   * Carries Schedule calls on one stream, as WorkStream does for Work.
    *
    * @generated from rpc log.v1.Log.ScheduleStream
    */
@@ -2850,8 +2843,7 @@ export const Log: GenService<{
     output: typeof ScheduleResponseSchema;
   },
   /**
-   * Reads whole record batches from all partitions of a topic, in round robin. Servers up to version 0.3.0 do not
-   * support it.
+   * Reads whole record batches from all partitions of a topic, in round robin.
    *
    * @generated from rpc log.v1.Log.ConsumeTopic
    */
