@@ -4,7 +4,7 @@ export const API_FOLDER = "docs/reference/api";
 
 export interface Import {
   readonly name: string;
-  /** The folder in `src`. */
+  /** The folder in `src/clients`. */
   readonly folder: string;
   readonly page: string;
   /** The page for everything but `main` and its options. */
@@ -18,7 +18,7 @@ export interface Import {
 export const IMPORTS: readonly Import[] = [
   {
     name: "proglog",
-    folder: "clients/node",
+    folder: "node",
     page: "proglog.md",
     typesPage: "types.md",
     summary:
@@ -50,7 +50,7 @@ export const IMPORTS: readonly Import[] = [
   },
   {
     name: "proglog/browser",
-    folder: "clients/browser",
+    folder: "browser",
     page: "browser.md",
     summary:
       "The HTTP client for web pages. See also [how it differs](../client.md#the-browser-client).",
@@ -58,14 +58,14 @@ export const IMPORTS: readonly Import[] = [
   },
   {
     name: "proglog/log",
-    folder: "clients/embedded",
+    folder: "embedded",
     page: "log.md",
     summary: "A durable log without a server. See also [embedding](../../embedding.md).",
     main: ["openLog", "EmbeddedLog", "EmbeddedRecords"],
   },
   {
     name: "proglog/agent",
-    folder: "clients/embedded-server",
+    folder: "embedded-server",
     page: "agent.md",
     summary:
       "A server inside your program. Its `AgentConfig` has the [server settings](../configuration.md), in camel case.",
@@ -73,7 +73,7 @@ export const IMPORTS: readonly Import[] = [
   },
   {
     name: "proglog/testing",
-    folder: "clients/test-server",
+    folder: "test-server",
     page: "testing.md",
     summary:
       "An in-process server for tests. See also [what it waits for](../client.md#the-test-server).",

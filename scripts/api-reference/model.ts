@@ -24,7 +24,7 @@ export async function readProject(): Promise<ProjectReflection> {
     {
       // Entry points are globs, which need forward slashes on Windows too.
       entryPoints: IMPORTS.map(({ folder }) =>
-        join(root, "src", folder, "index.ts").replaceAll("\\", "/"),
+        join(root, "src/clients", folder, "index.ts").replaceAll("\\", "/"),
       ),
       tsconfig: join(root, "tsconfig.build.json"),
       plugin: ["typedoc-plugin-missing-exports"],
