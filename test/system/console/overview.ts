@@ -7,8 +7,7 @@ import type { Page } from "playwright-core";
 import { connect } from "../../../src/clients/browser/index.ts";
 import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { until } from "../../support/cluster.ts";
-import { makeFolder, runProgram } from "../../support/program.ts";
-import { AgentProcess, MAIN, proglog } from "../support/agent.ts";
+import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { CLIPBOARD, copiedBy, expectAccessible, untilFigure, visit } from "./rig.ts";
 
@@ -54,22 +53,18 @@ export function overviewTests(): void {
     assert.equal(await page.evaluate("window.isSameDocument"), true);
   });
 
-  test("the overview shows the oldest release, and that an upgrade is not finalized", async (t) => {
-    const dataDir = join(makeFolder(t), "data");
-    // A recovered log needs the command, like an upgraded one.
-    {
-      await using first = new AgentProcess({ dataDir });
-      await first.ready;
-    }
-    runProgram(process.execPath, [MAIN, "cluster", "recover", dataDir, "--yes"]);
-    await using server = new AgentProcess({ dataDir, flags: ["--console"] });
-    const address = await server.ready;
-    await using visitor = await visit(`http://${address}/console/`);
-    const card = visitor.page.getByRole("region", { name: "Servers" }).first();
-    await card.getByText("can open the log is 0.1.0. The upgrade is not finalized").waitFor();
-    await expectAccessible(visitor.page);
-    await proglog(address, "cluster", "finalize", "--yes");
+  test("the overview shows the oldest release, and that an upgrade is not finalized", async () => {
+    await using server = await startTestServer();
+    await using visitor = await visit(`${server.httpUrl}/console/`);
+    const { page } = visitor;
+    const card = page.getByRole("region", { name: "Servers" }).first();
     await card.getByText(/can open the log is 0\.9\.0\.$/).waitFor();
+    // No feature level needs finalizing yet, so change the response.
+    const status = (await (await fetch(`${server.httpUrl}/v1/status`)).json()) as object;
+    const json = { ...status, needs_finalize: true };
+    await page.route("**/v1/status", (route) => route.fulfill({ json }));
+    await card.getByText("can open the log is 0.9.0. The upgrade is not finalized").waitFor();
+    await expectAccessible(page);
   });
 
   test("the example of an unused server works, and the charts and the archive show what follows", async (t) => {
