@@ -1,10 +1,5 @@
 import type { Violation } from "../../checkers/index.ts";
-import { segmentNames } from "../../replica/disk-log.ts";
-import { DIRECTORY } from "../../replica/machine.ts";
 import { ReplicaLab } from "./replica-lab.ts";
-
-/** A byte of the first records, in the only segment. */
-const DAMAGED_BYTE = 400;
 
 /**
  * A follower was down and finds a bad sector in its last segment. The other replicas have deleted
@@ -17,8 +12,7 @@ export async function damagedAndBehind(): Promise<readonly Violation[]> {
   await lab.run(100);
   const machine = await lab.follower();
   lab.cluster.crash(machine, "kill");
-  const name = segmentNames(machine.disk, DIRECTORY, "volatile").at(-1);
-  machine.disk.medium.flipBit(`${DIRECTORY}/${name}`, 8 * DAMAGED_BYTE);
+  lab.damageRecord(machine, "value 1 of 5");
   machine.wasDamaged = true;
   const before = (await lab.append(60)).at(-10) as number;
   await lab.deleteBefore(before);

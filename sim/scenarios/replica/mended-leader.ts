@@ -1,6 +1,4 @@
 import type { Violation } from "../../checkers/index.ts";
-import { segmentNames } from "../../replica/disk-log.ts";
-import { DIRECTORY, type ReplicaMachine } from "../../replica/machine.ts";
 import { ReplicaLab } from "./replica-lab.ts";
 
 /**
@@ -8,8 +6,6 @@ import { ReplicaLab } from "./replica-lab.ts";
  * is always waiting.
  */
 const PAUSES_MS = [0.3, 3];
-/** A byte of the first records, in a segment that is not full yet. */
-const DAMAGED_BYTE = 400;
 
 /**
  * A leader finds a bad sector in the segment that it writes to, and restores the entries from the
@@ -28,7 +24,7 @@ async function mendWhileAppending(pauseMs: number): Promise<readonly Violation[]
   const leader = await lab.leader();
   await lab.append(5);
   await lab.run(100);
-  leader.disk.medium.flipBit(lastSegment(leader), 8 * DAMAGED_BYTE);
+  lab.damageRecord(leader, "value 1 of 5");
   await lab.answer(Promise.resolve(leader.log?.repairs.verify()));
   lab.expect(
     "I11",
@@ -57,8 +53,4 @@ async function mendWhileAppending(pauseMs: number): Promise<readonly Violation[]
   );
   await lab.untilAgreed();
   return lab.violations;
-}
-
-function lastSegment({ disk }: ReplicaMachine): string {
-  return `${DIRECTORY}/${segmentNames(disk, DIRECTORY, "volatile").at(-1)}`;
 }

@@ -2,7 +2,8 @@ import { DEFAULT_TARGET } from "../../../src/base/index.ts";
 import type { Replica } from "../../../src/cluster/replica/index.ts";
 import { Play } from "../../harness/index.ts";
 import { ReplicaCluster } from "../../replica/cluster.ts";
-import type { ReplicaMachine } from "../../replica/machine.ts";
+import { segmentNames } from "../../replica/disk-log.ts";
+import { DIRECTORY, type ReplicaMachine } from "../../replica/machine.ts";
 import { QUIET, type Swarm, World } from "../../world/index.ts";
 
 /** Whole replicas in a scenario: the only faults are those of the script. */
@@ -40,6 +41,14 @@ export class ReplicaLab extends Play<ReplicaCluster> {
       if (appended !== undefined) offsets.push(appended.baseOffset);
     }
     return offsets;
+  }
+
+  /** Flips a bit of a value in the active segment. */
+  damageRecord({ disk }: ReplicaMachine, value: string): void {
+    const path = `${DIRECTORY}/${segmentNames(disk, DIRECTORY, "volatile").at(-1)}`;
+    const at = Buffer.from(disk.medium.bytes(path)).indexOf(value);
+    if (at < 0) throw new Error(`${path} lacks "${value}"`);
+    disk.medium.flipBit(path, 8 * at);
   }
 
   async deleteBefore(offset: number): Promise<void> {
