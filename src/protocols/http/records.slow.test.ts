@@ -200,11 +200,10 @@ describe("POST /v1/records", () => {
     ['{"records":["a"]}', /records\[0\] must be an object/],
     ['{"__proto__":{"value":"a"}}', /unknown field "__proto__"/],
   ];
-  test("a body is accepted in every common encoding of text", async () => {
+  test("a body may have a byte-order mark and CRLF, but must be UTF-8", async () => {
     await using server = await HttpServer.start();
     const lines = '{"value":"Zoë"}\r\n\r\n{"value":"漢"}\r\n';
-    const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, "utf16le");
-    const bodies = [lines, `\ufeff${lines}`, utf16(lines), utf16(lines).swap16()];
+    const bodies = [lines, `\ufeff${lines}`];
     // As if several files were concatenated.
     bodies.push(`\ufeff${lines}\ufeff${lines}`.replaceAll("\r\n", "\n"));
     for (const body of bodies) {
@@ -213,20 +212,18 @@ describe("POST /v1/records", () => {
     const values = linesOf(await server.get("/v1/records")).map(
       (record) => (record as { value: string }).value,
     );
-    assert.deepEqual(values, Array.from({ length: 6 }, () => ["Zoë", "漢"]).flat());
-    for (const body of ['\ufeff{"value":"a"}', utf16('{"value":"a"}')]) {
-      assert.equal((await server.post("/v1/records", body)).status, 200);
-    }
-    assert.equal((await server.post("/", utf16('{"record":{"value":"YQ=="}}'))).status, 200);
+    assert.deepEqual(values, Array.from({ length: 4 }, () => ["Zoë", "漢"]).flat());
+    assert.equal((await server.post("/v1/records", '\ufeff{"value":"a"}')).status, 200);
+    assert.equal((await server.post("/", '\ufeff{"record":{"value":"YQ=="}}')).status, 200);
     const next = server.log.highWatermark;
-    for (const [body, sentence] of [
-      [Buffer.from('{"value":"a"}', "utf16le"), /the body is UTF-16 without a byte-order mark/],
-      [Buffer.from('{"value":"Zo\xeb"}', "latin1"), /the body is not UTF-8/],
-      [utf16('{"value":"a"}').subarray(0, -1), /the body .* is not valid UTF-16/],
-    ] as const) {
+    for (const body of [
+      Buffer.from('{"value":"a"}', "utf16le"),
+      Buffer.from('\ufeff{"value":"a"}', "utf16le"),
+      Buffer.from('{"value":"Zo\xeb"}', "latin1"),
+    ]) {
       const answer = await server.post("/v1/records", body);
       assert.equal(answer.status, 400);
-      assert.match(messageOf(answer), sentence);
+      assert.match(messageOf(answer), /^the body is not UTF-8 text/);
     }
     assert.equal(server.log.highWatermark, next);
   });
