@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { asMeant, checkRack, pathAsMeant, ProglogError, withFields } from "#base";
+import { checkRack, checkTyped, expandPath, ProglogError, withFields } from "#base";
 import { targetOf } from "./connection/addresses.ts";
 import type { SecurityOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
@@ -40,9 +40,11 @@ export function defaultTls(): ClientTls | undefined {
  */
 export function defaultLogin(given: SecurityOptions): SecurityOptions {
   if (given.token !== undefined || given.tokenFile !== undefined) return {};
+  // The errors of `variable` show the value, so the token is validated later.
+  const token = process.env["PROGLOG_TOKEN"] || undefined;
   const tokens =
     given.username === undefined && given.password === undefined
-      ? { token: variable("PROGLOG_TOKEN"), tokenFile: pathVariable("PROGLOG_TOKEN_FILE") }
+      ? { token, tokenFile: pathVariable("PROGLOG_TOKEN_FILE") }
       : {};
   const username = given.username ?? variable("PROGLOG_USERNAME");
   if (username === undefined) return tokens;
@@ -56,14 +58,12 @@ export function defaultRack(): string | undefined {
 }
 
 function variable(name: string): string | undefined {
-  const value = asMeant(process.env[name] ?? "");
-  return value === "" ? undefined : value;
+  return named(name, () => checkTyped(process.env[name] ?? "")) || undefined;
 }
 
 function pathVariable(name: string): string | undefined {
-  if (variable(name) === undefined) return undefined;
   const lookups = { home: homedir, exists: existsSync };
-  return named(name, () => pathAsMeant(process.env[name] ?? "", lookups));
+  return named(name, () => expandPath(process.env[name] ?? "", lookups)) || undefined;
 }
 
 /** Prefixes errors of a variable's value with the variable's name. */

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { checkToken, errorText, misconfigured, withoutTokens } from "#base";
+import { checkToken, decodeText, errorText, misconfigured, withoutTokens } from "#base";
 import type { TokenSupply } from "#clients/core";
 import * as limits from "../limits.ts";
 
@@ -12,16 +12,16 @@ export function tokenFileSupply(path: unknown): TokenSupply {
   if (typeof path !== "string") throw misconfigured("tokenFile must be a path, as a string");
   // The path may be a token that was passed by mistake, so errors mask it and have no cause.
   const name = `the token file ${withoutTokens(path)}`;
-  let text: string;
+  let bytes: Buffer;
   try {
-    text = readFileSync(path, "utf8");
+    bytes = readFileSync(path);
   } catch (caught) {
     throw misconfigured(`${name} cannot be read: ${withoutTokens(errorText(caught))}`);
   }
   return {
     name,
-    first: checkToken(text, name),
-    fetch: () => readFile(path, "utf8"),
+    first: checkToken(decodeText(bytes, name, "CONFIGURATION"), name),
+    fetch: async () => decodeText(await readFile(path), name, "CONFIGURATION"),
     ageMsMax: limits.tokenFileAgeMsMax,
   };
 }
