@@ -20,7 +20,7 @@ const FIELDS: readonly (readonly [object, RegExp])[] = [
   [{ jobId: "a" }, /produce\(record, \{ jobId/],
   [{ offset: 7 }, /no field "offset"/],
   [{ offset: 7, timestampMs: 1, tenant: "a" }, /no field "tenant"/],
-  [{ timestampMs: SECONDS }, /looks like seconds/],
+  [{ timestampMs: SECONDS }, /looks like seconds: multiply/],
 ];
 
 async function assertRejected(mistakes: readonly Mistake[]): Promise<void> {
@@ -63,6 +63,7 @@ for (const kind of ["node", "browser"]) {
     }
     await assertRejected([
       [() => client.produce({ value }, { jobId: "a" }), /"default" does not support jobId/],
+      [() => client.produce({ value }, { id: "a" }), /"default" does not support .*\bid\b/],
       [() => client.read(0, { minOfset: 1 } as object), /Did you mean "minOffset"/],
       [() => client.topic("new", { create: "false" as never }), /"create" must be true or false/],
       [() => client.topic("out", { partiton: 1 } as object), /Did you mean "partition"/],

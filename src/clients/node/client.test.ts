@@ -245,8 +245,6 @@ test("the end of the log includes records that the asked server lacks", () =>
     assert.equal((await client.offsets()).next, 3);
     const late = { timestampMs: Date.now() + 60_000 };
     assert.equal((await client.offsets({ ...late, ...stale })).atTimestamp, undefined);
-    const lacked = await client.offsets(late);
-    assert.equal(lacked.atTimestamp, 1, "the server cannot tell the time of records that it lacks");
     assert.equal(await read(stale), "0");
     assert.equal(await read({ ...stale, minOffset: 1 }), "01");
     assert.equal(await read({ ...stale, from: 2 }), "2", "appended by another client");

@@ -45,7 +45,12 @@ async function start(
 /** Has no route for `CreateProducer`, as a proxy may, so appends have no stamp. */
 async function unstampedLog(options?: ServedLogOptions): Promise<ServedLog> {
   const log = await ServedLog.start(options);
-  log.createProducer = () => Promise.reject(new ProglogError("UNKNOWN_METHOD", "no route"));
+  const create = log.createProducer.bind(log);
+  // `ServedLog.commit` also registers a producer, which is not transient.
+  log.createProducer = (name) =>
+    name.startsWith("*")
+      ? Promise.reject(new ProglogError("UNKNOWN_METHOD", "no route"))
+      : create(name);
   return log;
 }
 

@@ -52,7 +52,7 @@ export class FakeLogServer implements AsyncDisposable {
   next = 0;
   /** The lowest offset of the log; earlier records are deleted. */
   lowest = 0;
-  /** Replaces `next` in responses of `GetOffsets`. */
+  /** Replaces `next` in responses of `GetOffsets`. A linearizable request never gets less than `next`. */
   nextTold: number | undefined;
   /** The number of calls of each method. */
   readonly calls: Map<string, number> = new Map<string, number>();
@@ -195,9 +195,9 @@ export class FakeLogServer implements AsyncDisposable {
   }
 
   #offsets(request: Buffer): Buffer {
-    const { timestampMs } = api.decodeGetOffsetsRequest(request);
+    const { timestampMs, linearizable } = api.decodeGetOffsetsRequest(request);
     const records = this.batches.flatMap((batch) => decodeBatch(batch, INFLATE));
-    const next = this.nextTold ?? this.next;
+    const next = Math.max(this.nextTold ?? this.next, linearizable === true ? this.next : 0);
     const first = records
       .slice(0, next)
       .find((record) => record.timestampMs >= (timestampMs ?? Infinity));
