@@ -325,7 +325,7 @@ for (const kind of ["node", "browser"] as const) {
           assert.throws(() => first.progress(value), { code: "INVALID_ARGUMENT" });
         }
         for (const step of [0, 10]) {
-          for (const record of records) record.progress(step + record.offset);
+          for (const record of records) void record.progress(step + record.offset);
           const expected = JSON.stringify(keys.map((_, offset) => step + offset));
           await until(async () => (await shown()) === expected, `the progress is not ${expected}`);
         }
@@ -334,7 +334,7 @@ for (const kind of ["node", "browser"] as const) {
         done.resolve();
         await worker;
       }
-      first.progress(100);
+      void first.progress(100);
       assert.equal((await jobs.jobState(GROUP, first)).progress, undefined);
     });
   }
@@ -404,7 +404,7 @@ test("typed jobs follow the test server's clock, and clear() frees their ids", a
   const backoff = { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS };
   await using worker = jobs.consumer(GROUP, { backoff, onError: () => undefined });
   void worker.run((record) => {
-    record.progress(record.value);
+    void record.progress(record.value);
     ran.push(`${record.jobId}${record.attempt}`);
     if (record.attempt === 1) throw new Error("no mailbox");
   });
@@ -421,7 +421,7 @@ test("proglog job shows, lists, cancels and retries jobs", async (t) => {
   assert.match(await cli("produce --value hello --job-id a"), /duplicate/);
   await assert.rejects(cli("produce --value 1 --value 2 --job-id b"), /a single record/);
   await drain(async (record) => {
-    record.progress({ doneCount: 1 });
+    void record.progress({ doneCount: 1 });
     const show = () => cli("job state mailer --job-id a --json");
     await until(async () => (await show()).includes('"progress":{"doneCount":1}'), "no progress");
     record.reject("no mailbox");

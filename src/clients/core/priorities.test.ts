@@ -6,7 +6,7 @@ import {
   PRIORITIES_ENABLED,
   prioritiesRejection,
   PRIORITY_PARTITIONS,
-  ProglogError,
+  type ProglogError,
   unknownTopic,
 } from "#base";
 import { PriorityTopics } from "./priorities.ts";

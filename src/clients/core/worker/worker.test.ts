@@ -366,7 +366,7 @@ test("each new progress is sent once and soon, but not after its record has ende
   }
   ends[0]?.resolve();
   assert.deepEqual([await sent(), records.length], [[], 2]);
-  records[1]?.progress(3);
+  void records[1]?.progress(3);
   assert.deepEqual(await sent(), ["3"]);
 });
 
@@ -395,7 +395,7 @@ test("a worker that has ended leaves no timer for its progress", async (t) => {
   await (await script.call()).answer([lease("a", 0)]);
   const cancel = t.mock.fn();
   const { mock } = t.mock.method(script.clock, "after", () => cancel, { times: 1 });
-  records[0]?.progress(1);
+  void records[0]?.progress(1);
   assert.equal(mock.calls[0]?.arguments[0], limits.jobProgressMs);
   void script.consumer.close();
   ends[0]?.resolve();

@@ -197,7 +197,7 @@ export class FakeLogServer implements AsyncDisposable {
   #offsets(request: Buffer): Buffer {
     const { timestampMs, linearizable } = api.decodeGetOffsetsRequest(request);
     const records = this.batches.flatMap((batch) => decodeBatch(batch, INFLATE));
-    const next = Math.max(this.nextTold ?? this.next, linearizable === true ? this.next : 0);
+    const next = Math.max(this.nextTold ?? this.next, linearizable ? this.next : 0);
     const first = records
       .slice(0, next)
       .find((record) => record.timestampMs >= (timestampMs ?? Infinity));
