@@ -13,7 +13,6 @@ const POLICY = "p, root, *, produce\r\n\r\np, root, *, consume\r\n";
 
 /** Converts a text to the format of Windows editors. */
 const SAVED: Readonly<Record<string, (text: string) => Buffer>> = {
-  "UTF-16": (text) => Buffer.from(`\ufeff${text}`, "utf16le"),
   "UTF-8 with a byte-order mark": (text) => Buffer.from(`\ufeff${text}`),
 };
 
@@ -70,13 +69,13 @@ describe("certificates and an access list", async () => {
     const refusal = (message: string) => ({ code: "CONFIGURATION", message });
     await assert.rejects(
       Security.open(config, OPTIONS),
-      refusal(`--acl-policy-file ${config.aclPolicyFile} is not UTF-8 (line 4): save it as UTF-8`),
+      refusal(`--acl-policy-file ${config.aclPolicyFile} is not UTF-8 text: save it as UTF-8`),
     );
     writeFileSync(config.serverTlsKeyFile, Buffer.from(server.key, "utf16le"));
     await assert.rejects(
       Security.open(config, OPTIONS),
       refusal(
-        `--server-tls-key-file ${config.serverTlsKeyFile} is UTF-16 text: save it as UTF-8; it must contain a private key in PEM format`,
+        `--server-tls-key-file ${config.serverTlsKeyFile} is not UTF-8 text: save it as UTF-8`,
       ),
     );
   });

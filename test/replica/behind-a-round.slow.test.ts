@@ -1,7 +1,7 @@
 /** A follower that has got the originals of a round without their records, and not yet their copy. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
+import { COMPACTION_LEVEL, decodeBatch, encodeBatch } from "../../src/base/index.ts";
 import type { LogStart } from "../../src/storage/log/index.ts";
 import { recoverAlone, recordsAt } from "../../src/cluster/replica/index.ts";
 import { readIndexTimeoutMs } from "../../src/cluster/replica/limits.ts";
@@ -85,8 +85,18 @@ test("reads wait until it has the copy, or fail as unavailable", async () => {
   assert.deepEqual(await cluster.wait(Promise.all([read, found])), [[0, COUNT - 1], 0]);
 });
 
-test("reads also wait if its log was replaced by one that begins behind the originals", async () => {
+test("reads are complete if a sparse snapshot has replaced its log", async () => {
   await using cluster = await Cluster.start({ compaction: {} });
+  const read = readFromStart(await fallBehind(cluster, false));
+  cluster.lose = () => false;
+  assert.deepEqual(await cluster.wait(read), [0, COUNT - 1]);
+});
+
+test("reads also wait if its log was replaced by one that begins behind the originals", async () => {
+  // A 0.9.0 leader can keep the log at this level, which has no sparse snapshots.
+  const olderServers = () => [{ name: "one", isHolding: true }];
+  const replica = { baseLevel: COMPACTION_LEVEL, olderServers };
+  await using cluster = await Cluster.start({ compaction: {}, replica });
   const follower = await fallBehind(cluster, false);
   assert.equal(recordsAt(follower.running, TO)?.isCompacted, false);
   assert.ok(follower.opened.entries.firstIndex > 3);

@@ -12,7 +12,7 @@ import { KnownServers } from "./known-servers.ts";
 
 const CLUSTER_X = "00".repeat(16);
 const CLUSTER_Y = "11".repeat(16);
-const UNMARKED = { creationLevel: 0, saveCreationLevel: () => Promise.resolve() } as unknown as Log;
+const STORED_LOG = { control: { featureLevel: 0 } } as Log;
 
 test("a server without a cluster joins that of the first leader, and ignores another one", async (t) => {
   const own = { clusterName: "proglog", name: "c", replicaId: 3 };
@@ -31,7 +31,7 @@ test("a server without a cluster joins that of the first leader, and ignores ano
         directory.meta = { ...own, clusterId };
       },
     } as unknown as DataDirectory,
-    storedLog: UNMARKED,
+    storedLog: STORED_LOG,
     log: "default",
     security: { context: undefined } as unknown as Security,
     addresses: new KnownServers(directory as unknown as DataDirectory, false),
@@ -42,7 +42,6 @@ test("a server without a cluster joins that of the first leader, and ignores ano
   links.deliverTo({
     status: { damaged: false, configuration: NO_MEMBERS },
     onChange: () => () => undefined,
-    levels: { current: 0 },
     consensus: {
       receive: (message: PeerMessage) => void received.push(message),
       unreachable: () => undefined,
@@ -93,7 +92,7 @@ test("a server is connected immediately after its hello, even during the pause a
     directory: {
       meta: { clusterName: "proglog", clusterId: CLUSTER_X, name: "c", replicaId: 3 },
     } as unknown as DataDirectory,
-    storedLog: UNMARKED,
+    storedLog: STORED_LOG,
     log: "default",
     security: { context: undefined } as unknown as Security,
     addresses: {
@@ -143,7 +142,7 @@ test("two servers that accept and then close each other's connections pause befo
       directory: {
         meta: { clusterName: "proglog", clusterId: CLUSTER_X, ...own },
       } as unknown as DataDirectory,
-      storedLog: UNMARKED,
+      storedLog: STORED_LOG,
       log: "default",
       security: { context: undefined } as unknown as Security,
       addresses: {

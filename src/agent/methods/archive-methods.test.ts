@@ -26,7 +26,7 @@ async function givesUp(
     isGivenUp: await decide(loss),
   });
   const levels = {
-    require: () => (levelRefusal ? Promise.reject(levelRefusal) : Promise.resolve()),
+    baseCommitted: () => (levelRefusal ? Promise.reject(levelRefusal) : Promise.resolve()),
   };
   const replica = { levels, status: { configuration: { voters: [] } } } as unknown as Replica;
   const isDeniedFor = (_: unknown, topic: string): boolean => topic === deniedTopic;
@@ -50,11 +50,11 @@ test("an absent archive needs a confirmation of its own", async () => {
   assert.equal(await givesUp({ recordsMax: 10, archiveIsGone: true }, absent), true);
 });
 
-test("a denied topic is neither shown nor given up, and a held level gives nothing up", async () => {
+test("a denied topic is neither shown nor given up, and nothing is given up before the base level", async () => {
   for (const recordsMax of [0, 10]) {
     const denied = { code: "PERMISSION_DENIED", message: /^(?!.*orders)/ };
     await assert.rejects(givesUp({ recordsMax }, { deniedTopic: "orders" }), denied);
   }
-  const levelRefusal = new ProglogError("UNAVAILABLE", "b holds the level");
+  const levelRefusal = new ProglogError("UNAVAILABLE", "leadership was lost");
   await assert.rejects(givesUp({ recordsMax: 10 }, { levelRefusal }), levelRefusal);
 });

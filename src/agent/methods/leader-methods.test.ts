@@ -91,10 +91,10 @@ test("the leader knows which topics the client of a forwarded erasure may admini
   ]);
 });
 
-test("a command for another partition of default is not forwarded", async () => {
+test("a command for another partition of default is rejected", async () => {
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
-    calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
+    replica: LEADER,
+    calls: { handle: () => undefined },
   };
   const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
   await assert.rejects(control.ask("DeleteBefore", { offset: 3, partition: 7 }), {

@@ -254,7 +254,6 @@ describe("the handshake", () => {
     program: fc.record({
       heldLevel: fc.nat(2 ** 32 - 1),
       version: fc.string({ maxLength: 20, size: "max" }),
-      creationLevel: fc.nat(2 ** 32 - 1),
     }),
     damaged: fc.boolean(),
     committedIndex: fc.maxSafeNat(),

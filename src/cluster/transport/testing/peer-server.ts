@@ -1,3 +1,4 @@
+import { FEATURE_LEVEL_MAX } from "#base";
 import type { Socket } from "node:net";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import type { Clock, ConfigurationMember, Observer } from "#base";
@@ -77,7 +78,13 @@ export class PeerServer implements AsyncDisposable {
 
   get identity(): PeerIdentity {
     const { name, replicaId, identity } = this.options;
-    const own = { name, replicaId, featureLevelMax: 1, damaged: false, committedIndex: 0 };
+    const own = {
+      name,
+      replicaId,
+      featureLevelMax: FEATURE_LEVEL_MAX,
+      damaged: false,
+      committedIndex: 0,
+    };
     return { clusterName: "proglog", clusterId: CLUSTER_ID, ...own, ...identity };
   }
 
