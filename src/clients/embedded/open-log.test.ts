@@ -66,8 +66,9 @@ test("opening a log reads no sealed segment", async () => {
   for (let n = 0; n < 10; n++) await first.append([{ value: "x".repeat(1_500) }]);
   await first.close();
   const read: string[] = [];
-  disk.onCall = ({ kind, path }) =>
-    void (kind === "read" && path.endsWith(".log") && read.push(path));
+  disk.onCall = ({ kind, path }) => {
+    if (kind === "read" && path.endsWith(".log")) read.push(path);
+  };
   await using log = await openLog("/data", options);
   assert.ok(log.storage.entries.segmentCount >= 5);
   assert.deepEqual(read, []);

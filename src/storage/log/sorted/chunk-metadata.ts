@@ -7,7 +7,7 @@
  * All entry data lies between the two versions. A bad disk block can therefore touch both only if it also covers
  * everything that they describe.
  *
- * Release 0.7.0 ignores the copy, and wrote zeros in its place. In such a chunk, the checksums can still correct one
+ * Release 0.7.0 wrote zeros in place of the copy. In such a chunk, the checksums can still correct one
  * flipped bit in each part.
  */
 import { equalBytes } from "#base";
