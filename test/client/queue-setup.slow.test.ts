@@ -136,7 +136,7 @@ test("ifMissing needs to describe the topic only if it must keep unfinished reco
     listTopics: denied,
     describeTopic: denied,
     work: denied,
-    warnings: new Warnings(assert.fail),
+    warnings: new Warnings((text) => assert.fail(text)),
   });
   const plain = { ifMissing: true, partitions: 2 };
   assert.deepEqual(await admin.createTopic("mails", plain), { created: false });

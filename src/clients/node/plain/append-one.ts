@@ -86,7 +86,7 @@ export function appendOne(
       target = targetOf(copy.key, count);
       request = encode(target, copy);
     }
-    const { partition } = target;
+    const { partition = 0 } = target;
     const sent = send(target, request);
     return count > 1 || named.isWholeTopic === true
       ? sent.then((answer): ProduceAnswer => ({ partition, ...answer }))
