@@ -28,8 +28,9 @@ test("workers over HTTP and gRPC", async (t) => {
   const cluster = await startCluster(t, 1, { settings: { fsync: "relaxed" } });
   const agent = await cluster.untilLed();
   const { rpcAddress: address, replica } = agent;
-  for (const name of ["orders", "invoices"])
+  for (const name of ["orders", "invoices"]) {
     await replica.appends.changeTopic({ kind: "create", name });
+  }
   const produce = (value: Uint8Array): Promise<unknown> =>
     agent.commitLog.append({ value }, { to: { topic: "orders", partition: 0 } });
   const channel = new Client(address, credentials.createInsecure());

@@ -225,7 +225,7 @@ export function jobTests(): void {
     void consumer.run(
       async (record) => {
         if (record.text() === "fail") throw new Error("timed out");
-        record.progress({ step: MARKUP });
+        void record.progress({ step: MARKUP });
         if (!hang.signal.aborted) await once(hang.signal, "abort");
       },
       { concurrency: 2 },
