@@ -232,7 +232,8 @@ test("a client reads its own writes on every server", () =>
 
 test("the end of the log includes records that the asked server lacks", () =>
   withServer(async (server, client) => {
-    server.add("0", "1", "2");
+    // Each batch gets the timestamp 1000 plus its offset.
+    for (const value of ["0", "1", "2"]) server.add(value);
     const read = async (options: RecordsOptions): Promise<string> => {
       let all = "";
       for await (const { value } of client.records(options)) all += text(value);

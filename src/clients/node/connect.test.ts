@@ -19,7 +19,11 @@ describe("connect without an address", () => {
   test("uses PROGLOG_ADDRESS", async () => {
     await using server = await FakeLogServer.start();
     server.add("0");
-    for (const address of [server.address, `"${server.address}"\r`, `dns:${server.address}`]) {
+    assert.throws(() => connectWith({ PROGLOG_ADDRESS: `"${server.address}"\r` }), {
+      code: "CONFIGURATION",
+      message: /^PROGLOG_ADDRESS: .*has quotes or white space/,
+    });
+    for (const address of [server.address, `dns:${server.address}`]) {
       await using client = connectWith({ PROGLOG_ADDRESS: address });
       assert.equal((await client.read(0)).text(), "0");
       await using patient = connectWith({ PROGLOG_ADDRESS: address }, { timeoutMs: 60_000 });
