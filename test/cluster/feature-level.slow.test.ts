@@ -78,7 +78,8 @@ test("a server that was left out of an upgrade gets no entries, and does not sto
   const options = [OLD, OLD, OLD];
   const cluster = await startCluster(t, 3, { optionsFor: (at) => options[at] ?? {} });
   await Promise.all(cluster.agents.map((agent) => agent.close()));
-  const [own, others] = [hearing(), hearing()];
+  const own = hearing();
+  const others = hearing();
   const failures: unknown[] = [];
   options.fill({ observer: others.observer, onFailure: (error) => failures.push(error) });
   options[2] = { ...OLD, observer: own.observer };

@@ -99,8 +99,9 @@ test("clients do not notice a voter that catches up, which refuses reads", async
   const others = cluster.agents.filter((agent) => agent !== late);
   await until(() => others.every(({ commitLog }) => commitLog.highWatermark === 1), "no record");
   await using client = connect(late.rpcAddress, { timeoutMs: Infinity });
-  for (let i = 0; i < 6; i++)
+  for (let i = 0; i < 6; i++) {
     assert.equal((await client.offsets({ consistency: "stale" })).next, 1);
+  }
   await using records = client.topic("orders", { partition: "all" }).records({ follow: true });
   const fresh = [0, 1, 2, 3].map((partition) => ({
     topic: "orders",

@@ -16,7 +16,13 @@ function hello(member: object, featureLevelMax: number, heldLevel = featureLevel
   return { clusterId: "x", ...member, featureLevelMax, program } as PeerIdentity;
 }
 
-function server({ featureLevel = 0, clusterId = "x", call = undefined as unknown } = {}) {
+interface Situation {
+  readonly featureLevel?: number;
+  readonly clusterId?: string;
+  readonly call?: PeerCalls["call"];
+}
+
+function server({ featureLevel = 0, clusterId = "x", call }: Situation = {}) {
   const failures: ProglogError[] = [];
   const releases = new Releases({
     directory: { meta: { ...A, clusterId } },

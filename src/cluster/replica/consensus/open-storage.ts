@@ -148,8 +148,7 @@ function offsetInDamage(damage: readonly DamagedRange[], index: number): number 
 
 /**
  * Saves the initial configuration of a cluster. No entry contains it, so it is stored in the log's prefix marker. A
- * server that joins after the first entries were deleted receives the prefix marker as its snapshot, and version 0.1.0
- * rejects a marker that lists no members.
+ * server that joins after the first entries were deleted receives the prefix marker as its snapshot.
  */
 export async function writeBeginning(
   log: Pick<Log, "entries" | "lastIndex" | "truncation">,
