@@ -128,6 +128,14 @@ test("the help has a command's own options first", async () => {
   }
 });
 
+test("--format ndjson is another name for json", async (t) => {
+  const cli = await withOrders(t);
+  await cli("produce --format ndjson", '{"value":"a"}\n');
+  assert.equal((await cli("consume")).stdout, "a\n");
+  assert.match((await cli("consume --format ndjson")).stdout, /^\{"offset":0,.*"value":"a"/);
+  assert.match((await cli("consume --format xml")).stderr, /Allowed choices are .*json/);
+});
+
 test("produce rejects --format together with --value", async (t) => {
   const cli = await withOrders(t);
   const { stderr } = await cli("produce --format base64 --value aGk=");
