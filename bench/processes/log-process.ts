@@ -28,10 +28,10 @@ interface Filling {
 /** Appends until the log has grown by this number of bytes. A few batches share an fsync. */
 async function fill({ bytes, batchRecords }: Filling) {
   const lanes = Math.max(4, Math.round(5_000 / batchRecords));
-  const end = opened().engine.sizeBytes + bytes;
+  const end = opened().storage.entries.sizeBytes + bytes;
   let next = opened().nextOffset;
   const lane = async (): Promise<void> => {
-    while (opened().engine.sizeBytes < end) {
+    while (opened().storage.entries.sizeBytes < end) {
       const values = Array.from({ length: batchRecords }, (_, n) => ({ value: valueOf(next + n) }));
       next += batchRecords;
       await opened().append(values);
@@ -44,7 +44,7 @@ answerParent(
   {
     open,
     fill,
-    sizeBytes: () => opened().engine.sizeBytes,
+    sizeBytes: () => opened().storage.entries.sizeBytes,
     nextOffset: () => opened().nextOffset,
   },
   async () => log?.close(),

@@ -67,7 +67,7 @@ async function append(context: RowContext, batches: number): Promise<Appended> {
   const startMs = performance.now();
   await Promise.all(Array.from({ length: IN_FLIGHT }, lane));
   const seconds = (performance.now() - startMs) / 1000;
-  const groupBytes = Math.round(log.engine.sizeBytes / batches);
+  const groupBytes = Math.round(log.storage.entries.sizeBytes / batches);
   await log.close();
   if (context.check) await check(directory, records);
   await rm(directory, { recursive: true });
