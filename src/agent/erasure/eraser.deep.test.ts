@@ -11,6 +11,7 @@ import { startCluster, until } from "../../../test/support/cluster.ts";
 import { hearing } from "../../../test/support/heard.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import { ProglogError } from "#base";
+import { Consumers } from "#groups/consumers/driver";
 import { ClusterClient, connect } from "#clients/node";
 import { Log } from "#storage/log";
 import { ProducerTable } from "#cluster/replica";
@@ -239,9 +240,11 @@ test("an erasure finds errors that only the archive has, and reads the rest of t
     await clicks.consumer("counts", once).run(() => undefined);
   }
   await client.deleteTopic("clicks");
-  // This erasure deletes the errors from the state, so that only the archive has those of the other key.
+  const settles = t.mock.method(Consumers.prototype, "settle");
   await using operator = new ClusterClient(agent.rpcAddress, { log: topic });
   await operator.ask("EraseKey", { key: "eve" });
+  // A rewrite deletes the errors from the state, so that only the archive has those of the other key.
+  assert.ok(await (settles.mock.calls[0]?.this as Consumers).rewrite());
   for (const value of [FILLER.repeat(23), FILLER]) await client.produce({ value });
   await untilArchived(agent);
   await reclaim(agent);
