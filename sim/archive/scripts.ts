@@ -238,11 +238,15 @@ export function uploadInsideClaim(): Promise<readonly Violation[]> {
  * records. Its packs have every entry, but a restore to before the removal would lack those records.
  */
 export function emptiedBeforePacked(): Promise<readonly Violation[]> {
-  return playScript({ ...SMALL_SEGMENTS, holds: false }, async (script) => {
+  const swarm = { ...SMALL_SEGMENTS.swarm, segmentBytesMax: 8_192 };
+  return playScript({ ...SMALL_SEGMENTS, swarm, holds: false }, async (script) => {
     const { play, owner, operator, stage } = script;
     const { replica, log } = await script.leading(owner);
     stage.archive.bucket.downUntilMs = Infinity;
-    await script.append(owner, 30, ORDERS);
+    // The last sealed segment is rewritten, whereas earlier ones would be merged.
+    while (log.entries.segmentCount === 1 && play.violations.length === 0) {
+      await script.append(owner, 1, ORDERS);
+    }
     const index = log.lastIndex;
     await play.answer(
       replica.retention.removeBefore(ORDERS, recordsAt(replica, ORDERS)?.highWatermark ?? 0),

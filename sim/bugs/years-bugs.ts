@@ -73,7 +73,7 @@ export const YEARS_BUGS: readonly Mistake[] = [
   {
     name: "sparse-segment-replayed",
     file: "src/storage/log/recovery/recovery.ts",
-    find: "maySkip ? await provenCommitIndex(sealed, known) : known",
+    find: "maySkip ? await provenCommitIndex(sealed, known, hasLostHeader) : known",
     replace: "known",
     why: "a start takes skipped entries for uncommitted, and replays them",
   },

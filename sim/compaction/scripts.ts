@@ -126,14 +126,15 @@ export const emptiedAbortMarker: Script = script(
     const transaction = (await play.answer(writers.init("writer", 60_000))) as Transaction;
     await play.answer(writers.append(STATE, [writers.value(1)], transaction));
     for (let i = 0; i < 4; i++) await play.answer(writers.addBallast());
-    await lab.write(2);
+    // The marker is in the last sealed segment, which is rewritten instead of merged.
+    await lab.write(2, 2, 2);
     await play.answer(writers.end(transaction, false));
-    await lab.write(2, 2, 2, 2);
+    await lab.write(2, 2, 2, 2, 2, 2);
     await lab.compacted();
     for (const server of stage.servers) await play.answer(lab.operator.reclaim(server));
     await lab.catchUpInSteps(follower);
   },
-  { swarm: { ...CALM.swarm, tailCacheBytesMax: 65_536 } },
+  { swarm: { ...CALM.swarm, tailCacheBytesMax: 65_536, segmentBytesMax: 8_192 } },
 );
 
 /** The topic is deleted when it is empty, and all its records are in the copy when retention looks. */
@@ -144,24 +145,28 @@ export const fullyCompacted: Script = script(async (lab) => {
 });
 
 /** The erased record is in a copy that has been replaced, and in segments that are mostly in use. */
-export const erasedInFormerCopy: Script = script(async (lab) => {
-  const { play, writers } = lab;
-  const addBallast = async (): Promise<void> => {
-    for (let i = 0; i < 4; i++) await play.answer(writers.addBallast());
-  };
-  for (let round = 0; round < 2; round++) {
-    await play.answer(writers.append(STATE, [writers.value(1), writers.value(1)]));
-    await addBallast();
-    await lab.compacted();
-    await addBallast();
-  }
-  await play.answer(lab.erase(1));
-});
+export const erasedInFormerCopy: Script = script(
+  async (lab) => {
+    const { play, writers } = lab;
+    const addBallast = async (): Promise<void> => {
+      for (let i = 0; i < 4; i++) await play.answer(writers.addBallast());
+    };
+    for (let round = 0; round < 2; round++) {
+      await play.answer(writers.append(STATE, [writers.value(1), writers.value(1)]));
+      await addBallast();
+      await lab.compacted();
+      await addBallast();
+    }
+    await play.answer(lab.erase(1));
+  },
+  { swarm: { ...CALM.swarm, segmentBytesMax: 8_192 } },
+);
 
 /** A record is erased between its copying and the switch. */
 export const erasedDuringRound: Script = script(async (lab) => {
-  const { stage } = lab;
-  await lab.write(1, 1);
+  const { stage, play, writers } = lab;
+  // One batch, so that no round copies only the first record.
+  await play.answer(writers.append(STATE, [writers.value(1), writers.value(1)]));
   stage.onEntry = ({ kind }) => {
     if (kind !== "append") return;
     stage.onEntry = undefined;
@@ -169,5 +174,5 @@ export const erasedDuringRound: Script = script(async (lab) => {
   };
   await lab.compacted();
   const [older] = stage.ledger.named(STATE).records;
-  lab.play.expect("X2", older?.droppedIndex === Infinity, "the erasure comes after the switch");
+  play.expect("X2", older?.droppedIndex === Infinity, "the erasure comes after the switch");
 });

@@ -54,7 +54,7 @@ import { oneTurn } from "./replica/one-turn.ts";
 import { removedAfterMerge } from "./replica/removed-after-merge.ts";
 import {
   erasedBeforeRestart,
-  newcomerAfterMerges,
+  newcomerAfterRemoval,
   powerWhileRewriting,
   removedAndRepaired,
   uncommittedRemoval,
@@ -137,7 +137,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "topic-keeps-segments": topicKeepsSegments,
   "appends-together": appendsTogether,
   "first-record-after-failover": firstRecordAfterFailover,
-  "newcomer-after-merges": newcomerAfterMerges,
+  "newcomer-after-rewrites": () => newcomerAfterRemoval(false),
+  "newcomer-after-merges": () => newcomerAfterRemoval(true),
   "uncommitted-removal": uncommittedRemoval,
   "power-while-rewriting": powerWhileRewriting,
   "erased-before-restart": erasedBeforeRestart,

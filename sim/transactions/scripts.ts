@@ -249,23 +249,22 @@ export const offsetsBehindCommit: Script = script(
 /** A server that is behind gets the batches of an open transaction without their records. */
 export const emptiedOpenBatch: Script = script("version1", async (lab) => {
   const { leader, follower } = lab;
-  const value = "0:0".padEnd(1_000);
+  const value = "0:0".padEnd(600);
   // A record of `default` keeps the log from starting behind the batch.
   await lab.call(leader, ({ replica }) => replica.appends.append({ value: Buffer.from("kept") }));
   lab.stage.cluster.crash(follower.machine, "kill");
   await lab.must((session) => session.addPartition(EVEN));
-  for (let i = 0; i < 6; i++) await lab.must((session) => session.produce(EVEN, [value]));
-  await lab.call(leader, ({ replica }) => replica.retention.removeBefore(EVEN, 6));
-  for (let i = 0; i < 3; i++) {
-    await lab.call(leader, ({ replica }) =>
-      replica.appends.append({ value: Buffer.from(value) }, { to: EVEN }),
-    );
-  }
+  // Both batches are in the last sealed segment, which is rewritten instead of merged.
+  for (let i = 0; i < 2; i++) await lab.must((session) => session.produce(EVEN, [value]));
+  await lab.call(leader, ({ replica }) => replica.retention.removeBefore(EVEN, 2));
+  await lab.call(leader, ({ replica }) =>
+    replica.appends.append({ value: Buffer.from(value) }, { to: EVEN }),
+  );
   const { cluster } = lab.stage;
   for (const machine of cluster.machines) ask(machine, (_, log) => reclaim(log));
   await lab.play.run(500);
   const saved = leader.machine.log?.retention.reclaimStatus.reclaimedBytes ?? 0;
-  lab.play.expect("X2", saved > 4_000, `rewriting has given back ${saved} bytes`);
+  lab.play.expect("X2", saved > 500, `rewriting has given back ${saved} bytes`);
   // Then no server has the whole entries in memory.
   for (const machine of cluster.machines) {
     if (machine.isUp) cluster.crash(machine, "kill");

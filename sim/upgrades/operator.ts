@@ -97,12 +97,13 @@ export class Operator {
     });
   }
 
-  /** Single restarts would rarely leave all servers on this release at the same time. */
+  /** Upgrades all servers, one after another or together. Single restarts would rarely leave all on the newest release. */
   #upgradeAll(): void {
     const fleet = this.#fleet;
+    const spreadMs = chance(this.#random, 0.5) ? DOWN_MS_MAX : 1;
     for (const host of fleet.machines) {
       if (Object.keys(host.release).length === 0) continue;
-      this.#clients.later(DOWN_MS_MAX, () => {
+      this.#clients.later(spreadMs, () => {
         fleet.install(host, {});
         fleet.takeDown(host, 100);
       });

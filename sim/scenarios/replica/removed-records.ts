@@ -35,11 +35,13 @@ async function valuesAt(lab: ReplicaLab, machine: ReplicaMachine, topic: string)
 }
 
 /**
- * A producer's records are removed, and the servers merge their segments. A new server gets the
+ * A producer's records are removed, and the servers free the space. A new server gets the
  * entries without the records. It must still know the offsets and the sequences, and can lead.
+ *
+ * With `isMerged`, the records fill many small segments. Otherwise they are in the last sealed one, which is rewritten.
  */
-export async function newcomerAfterMerges(): Promise<readonly Violation[]> {
-  const lab = new ReplicaLab(3);
+export async function newcomerAfterRemoval(isMerged: boolean): Promise<readonly Violation[]> {
+  const lab = new ReplicaLab(3, isMerged ? {} : { segmentBytesMax: 24_576 });
   const leader = await lab.leader();
   const away = await lab.follower();
   const replica = lab.replica(leader);
