@@ -1362,6 +1362,7 @@ export interface ListedClient {
 export interface ClientReport {
   /** The server's name. */
   readonly name: string;
+  /** Whether the server has reported its clients. */
   readonly state: ClientReportState;
   /** The number of its least busy clients that did not fit into its report. */
   readonly omitted: number;

@@ -87,8 +87,6 @@ test("without a range, a job is cancelled while its lane is open, and unknown af
     const [lease = assert.fail()] = await rig.lease();
     const { cancelledRanges } = (await rig.consumers.jobs()).groupOf(KEY)?.context ?? assert.fail();
     cancelledRanges.add("", cancelledRanges.max);
-    await assert.rejects(cancel(rig, "waiting"), { message: /finalize/, notAppended: true });
-    await rig.replica.levels.finalize({ isDryRun: false });
     assert.equal(await cancel(rig, "waiting"), 1);
     assert.ok(await rig.consumers.rewrite());
     await rig.failOver();

@@ -533,6 +533,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "ListedClient.consumer_byte_rate": "The quota for reads that applies on each server, in bytes per second.",
   "ClientReport": "One server's part in a list of clients.",
   "ClientReport.name": "The server's name.",
+  "ClientReport.state": "Whether the server has reported its clients.",
   "ClientReport.omitted": "The number of its least busy clients that did not fit into its report.",
   "ClientReport.evicted": "How often it has dropped a client from its full table since it started.",
   "ClientList.clients": "The busiest first, by their recent bytes per second.",

@@ -5496,6 +5496,8 @@ export type ClientReport = Message<"cluster.v1.ClientReport"> & {
   name: string;
 
   /**
+   * Whether the server has reported its clients.
+   *
    * @generated from field: cluster.v1.ClientReportState state = 2;
    */
   state: ClientReportState;
