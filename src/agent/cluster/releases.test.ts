@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BASE_LEVEL, limits, NO_MEMBERS, ProglogError } from "#base";
+import type { ConfigurationMember } from "#base";
 import type { PeerCalls, PeerIdentity } from "#cluster/transport";
 import { Releases } from "./releases.ts";
 import type { ReleasesDeps } from "./releases.ts";
@@ -20,15 +21,17 @@ interface Situation {
   readonly featureLevel?: number;
   readonly clusterId?: string;
   readonly call?: PeerCalls["call"];
+  readonly asked?: readonly ConfigurationMember[];
 }
 
-function server({ featureLevel = 0, clusterId = "x", call }: Situation = {}) {
+function server({ featureLevel = 0, clusterId = "x", call, asked = [] }: Situation = {}) {
   const failures: ProglogError[] = [];
   const releases = new Releases({
     directory: { meta: { ...A, clusterId } },
     log: { control: { featureLevel } },
     calls: { call, handle: () => undefined },
     configuration: () => ({ ...NO_MEMBERS, voters: clusterId === "" ? [] : [A, B, C] }),
+    askedToBootstrap: () => asked,
     onFailure: (error: ProglogError) => failures.push(error),
   } as unknown as ReleasesDeps);
   return { releases, failures };
@@ -69,6 +72,14 @@ test("a server without a cluster fails if it must reject a member of one", () =>
   releases.greet(hello({ ...B, clusterId: "" }, LOW));
   assert.equal(failures.length, 0);
   releases.greet(hello(C, LOW));
+  assert.equal(failures.length, 1);
+});
+
+test("a server that asks every server whether to bootstrap survives a rejected minority", () => {
+  const { releases, failures } = server({ clusterId: "", asked: [B, C, STRANGER] });
+  releases.greet(hello(C, LOW));
+  assert.equal(failures.length, 0);
+  releases.greet(hello(B, LOW));
   assert.equal(failures.length, 1);
 });
 
