@@ -33,7 +33,7 @@ export interface ServiceStatus {
 
 /**
  * Returns the error message that clients see. For `OFFSET_OUT_OF_RANGE`, this is always the `LocalizedMessage` text
- * from the book _Distributed Services with Go_, even in the gRPC status message, because released clients display and
+ * from the book _Distributed Services with Go_, even in the gRPC status message, because its clients display and
  * match that text. The message of a wrapped unexpected exception is not sent, because it may contain internal details.
  */
 export function messageOf(error: ProglogError): string {

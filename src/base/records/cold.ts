@@ -14,11 +14,6 @@ export interface ColdSpan {
   readonly newestMs: number;
 }
 
-/** `fetch` is a method here, so that the released types, in which it takes only a string, remain assignable. */
-interface Fetcher {
-  fetch(sender: Sharer, signal?: AbortSignal, limit?: number): Promise<void>;
-}
-
 /**
  * Thrown when a read needs a segment that is only in the archive. The caller should await `fetch` and retry. If the
  * error reaches a client instead, its code is `UNAVAILABLE`.
@@ -29,7 +24,7 @@ export class ColdRead extends ProglogError {
    * store fails or is too slow. If the store has lost the records, the retried read throws `DATA_LOSS`. Aborting
    * `signal` stops the waiting but not the download. Read-ahead stops at the offset `limit`.
    */
-  readonly fetch: Fetcher["fetch"];
+  readonly fetch: (sender: Sharer, signal?: AbortSignal, limit?: number) => Promise<void>;
   /**
    * The partition's offset and timestamp ranges in the cold segment, in offset order. The segment is not downloaded.
    */

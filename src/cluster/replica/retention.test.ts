@@ -19,7 +19,6 @@ test("the removals of a partition wait for the end of its round of compaction", 
     topics: { partition: () => undefined },
     committedTopics: { table: { size: 1, all: [] } },
     retention: {
-      reclaim: { needsSparseLevel: false, sorter: { needsLevel: false } },
       planLogStart: () => undefined,
       planExpiry: () => Promise.resolve(undefined),
       topics: { findFirstNeededIndex: () => Promise.resolve() },

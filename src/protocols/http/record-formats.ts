@@ -6,8 +6,8 @@ import type { PartitionReader, RecordFormat } from "#server/service";
 export type StreamKind = "ndjson" | "sse";
 
 /**
- * The formats for single-partition streams. For backward compatibility, their records have no `topic` and `partition`
- * fields. Existing programs may compare whole records, or append them unchanged to a server that rejects those fields.
+ * The formats for single-partition streams. Their records have no `topic` and `partition` fields, because the request
+ * names both, and a program may append such a record unchanged to another topic.
  */
 export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   ndjson: lineFormat(undefined),

@@ -195,7 +195,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
   }
 }
 
-/** Throws unless `append` is an object with `records`. For backward compatibility, `records` may be any iterable. */
+/** Throws unless `append` is an object with `records`. `records` may be any iterable. */
 function checkAppendShape(append: unknown): void {
   if (typeof append !== "object" || append === null) {
     throw invalid(`an append must be an object, not ${describeType(append)}: use ${USAGE}`);

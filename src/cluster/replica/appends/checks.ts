@@ -78,7 +78,7 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
 /**
  * Whether a batch must be decompressed and its records validated before it is appended. Batches compressed with snappy,
  * lz4 or zstd are stored without this check, except in the `default` topic. There, the check rejects them, because
- * released clients cannot read these codecs.
+ * readers of that topic are not required to support these codecs.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
   const isTopic = !isForDefault(to);

@@ -39,8 +39,8 @@ export interface Producer {
   /** The stored name (`storedName`). Empty for an unnamed producer without an owner. */
   readonly name: string;
   /**
-   * The authenticated client that created the producer. Empty if the client had no certificate, or if an older release
-   * created the producer.
+   * The authenticated client that created the producer. Empty if the client had no certificate, or if the stored name
+   * has no owner.
    */
   readonly owner: string;
   /** The index of the producer's latest log entry. Producers with a lower `lastIndex` expire first. */
@@ -80,7 +80,7 @@ const textDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
  *
  * An id of 0 creates a producer whose id is the index of this entry. Any other id is that of a
  * known producer, which continues with a higher epoch. The name also holds the producer's owner
- * (`storedName`): the owner cannot be a separate field, because older releases check the payload's length.
+ * (`storedName`): a separate field would need a new feature level, because the decoder checks the payload's length.
  */
 export function encodeProducerCreated(created: ProducerCreated): Uint8Array {
   const writer = new FieldWriter();

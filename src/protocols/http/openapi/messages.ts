@@ -110,7 +110,7 @@ export function valueOf(field: Field, usage: Usage): Json {
       return { type: "integer" };
     case "uint32":
     case "uint64":
-      // A delay without a range keeps its released type, and only its description allows negative numbers.
+      // A delay can be negative. If it has no range, only its description says so.
       if (field.isDelay === true && max !== undefined) return { type: "integer", maximum: max };
       return usage === "body" && range === undefined ? ref("WholeNumber") : { ...WHOLE, ...range };
     case "enum":

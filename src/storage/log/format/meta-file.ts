@@ -3,7 +3,7 @@ import type { Random } from "#base";
 
 /** The format of a data directory. Other versions are rejected. */
 export const FORMAT_VERSION = 1;
-/** The format version while segments can be cold. Earlier releases would treat cold segments as lost. */
+/** The format version while segments can be cold. In version 1, a segment without its file is lost. */
 const COLD_FORMAT_VERSION = 2;
 
 /**

@@ -13,8 +13,8 @@ import { TopicTable } from "./topic-table.ts";
  *
  * Encoding: version u32 (2) · size of the topic table u32 · topic table · upper layer's state.
  *
- * A log at feature level 0 stores only the upper layer's state. The exception
- * is a state whose first bytes would be mistaken for the header above.
+ * A log at feature level 0 stores only the upper layer's state. The exception is a state whose first bytes would be
+ * mistaken for the header above.
  */
 export class LogState implements SideState {
   readonly topics: TopicTable = new TopicTable();
