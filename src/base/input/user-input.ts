@@ -104,6 +104,3 @@ export function parseMoment(text: string): number | undefined {
   const moment = Date.parse(`${local}.${fraction.slice(0, 3).padEnd(3, "0")}${zone}`);
   return Number.isNaN(moment) ? undefined : moment;
 }
-
-export const asMeant = (text: string): string => checkTyped(text, { isSecret: true });
-export const pathAsMeant: typeof expandPath = expandPath;
