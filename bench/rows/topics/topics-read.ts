@@ -58,8 +58,9 @@ async function fill(directory: string, bytes: number): Promise<void> {
   const batch = VALUE_POOL.slice(0, BATCH_RECORDS).map((value) => ({ value }));
   let batches = 0;
   const fillTo = async (sizeBytes: number): Promise<void> => {
-    while (log.storage.entries.sizeBytes < sizeBytes)
+    while (log.storage.entries.sizeBytes < sizeBytes) {
       await others[batches++ % OTHER_TOPICS]?.append(batch);
+    }
   };
   for (let n = 0; n < RECORDS; n++) {
     await log.topic(SMALL_TOPIC).append([{ value: valueOf(n) }]);

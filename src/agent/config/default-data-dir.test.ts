@@ -32,7 +32,8 @@ describe("the default data directory", exceptOnWindows("HOME"), () => {
   });
 
   test("is rejected while it would hide this user's log in the temporary directory", (t) => {
-    const [home, temporary] = [makeFolder(t), makeFolder(t)];
+    const home = makeFolder(t);
+    const temporary = makeFolder(t);
     const expected = path.join(home, ".proglog", "data");
     storeLog(path.join(temporary, "proglog"));
     const error = { code: "CONFIGURATION", message: /contains a log.*--data-dir/ };

@@ -152,7 +152,7 @@ function rowOf({
   nextAttemptAt,
   record,
   error = "",
-}: Job<ListableState>): string[] {
+}: Job): string[] {
   const facts = [jobId, partition, offset, attempts, nextAttemptAt?.toISOString()];
   const texts = [record.keyText(), record.text(), error.split("\n", 1).join()];
   return [...facts.map((fact) => String(fact ?? "-")), ...texts.map(cellOf)];
