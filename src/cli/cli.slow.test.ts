@@ -205,7 +205,8 @@ describe("produce and consume", () => {
       const input = Buffer.from(`\ufeff${content}`, "utf16le");
       const { code, stderr } = await runCli(["produce", "--format", format], { env, input });
       assert.notEqual(code, 0);
-      assert.match(stderr, /line 1 of standard input is not UTF-8 text: .* --format base64/);
+      assert.match(stderr, /line 1 of standard input is not UTF-8 text/);
+      assert.equal(stderr.includes("--format base64"), format === "value");
     }
     assert.equal((await runCli(["consume"], { env })).stdout, "Zoë\npear\n".repeat(9));
   });

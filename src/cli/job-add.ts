@@ -28,6 +28,7 @@ import { delay, type OperatorContext, subcommandsOf } from "./operator.ts";
 import { notice } from "./output/notice.ts";
 import type { Run } from "./run.ts";
 import { currentTopic } from "./topic-shape.ts";
+import { checkArgumentsAreUtf8 } from "./user-input.ts";
 
 interface AddOptions extends ClientOptions {
   readonly topic: string;
@@ -61,7 +62,8 @@ export function defineAdd(command: Command, run: Run): void {
         .conflicts("at"),
     )
     .option("--at <time>", "run the job at this time (UTC unless a zone is specified)", moment)
-    .option("--create", "create the queue if it does not exist, like client.queue()");
+    .option("--create", "create the queue if it does not exist, like client.queue()")
+    .hook("preAction", checkArgumentsAreUtf8);
 }
 
 /** Returns the text unchanged, because parsing would round large numbers. */

@@ -130,6 +130,14 @@ const WRONG_NAMES: Mistakes = {
   "group describe biling": /"billing"/,
 };
 
+/** Node passes on the bytes of another encoding as U+FFFD. */
+const NOT_UTF8: Mistakes = {
+  "produce orders --value a --value caf\uFFFD": /not UTF-8/,
+  "produce orders --value a --key caf\uFFFD": /not UTF-8/,
+  "produce orders --value a --header place=caf\uFFFD": /not UTF-8/,
+  'job add -t emails --data "caf\uFFFD"': /not UTF-8/,
+};
+
 async function assertHelped(mistakes: Mistakes, env: Record<string, string> = {}): Promise<void> {
   const unhelped = await Promise.all(
     Object.entries(mistakes).map(async ([line, fix]) => {
@@ -157,6 +165,7 @@ test("mistakes name their fix", async (t) => {
   await t.test("of users of Kafka's scripts", () => assertHelped(KAFKA_SCRIPTS, env));
   await t.test("misplaced and missing arguments", () => assertHelped(MISPLACED, env));
   await t.test("wrong and swapped names", () => assertHelped(WRONG_NAMES, env));
+  await t.test("arguments that are not UTF-8", () => assertHelped(NOT_UTF8, env));
   await t.test("wrong ports", () =>
     assertHelped({
       [`${list} ${server.kafkaAddress}`]: /Kafka port.*RPC port/,

@@ -1,6 +1,7 @@
-/** Checks paths and environment variables that users type. */
+/** Checks the paths, environment variables and arguments that users type. */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
+import type { Command } from "commander";
 import { checkTyped, expandPath, misconfigured, ProglogError } from "#base";
 import type { Host } from "./host.ts";
 
@@ -24,6 +25,16 @@ export function variable(
 /** Reads a file path from the environment variable `name`. Returns undefined if the variable is unset or empty. */
 export function pathVariable(env: Host["env"], name: string): string | undefined {
   return typedPath(env[name] ?? "", name) || undefined;
+}
+
+/**
+ * For a command that stores its arguments. Node has already decoded them, and has replaced each byte that is not UTF-8
+ * with U+FFFD.
+ */
+export function checkArgumentsAreUtf8(command: Command): void {
+  if (command.parent?.args.some((text) => text.includes("\uFFFD")) === true) {
+    command.error("error: an argument is not UTF-8 text: convert it to UTF-8");
+  }
 }
 
 function named(name: string, read: () => string): string {

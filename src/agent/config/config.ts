@@ -45,7 +45,7 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_CONFIG_FILE",
   // The server that client commands connect to.
   "PROGLOG_ADDRESS",
-  // With the value `all`, clients use all partitions of a topic by default.
+  // Read by clients of release 0.9.0, which may share an environment with the server.
   "PROGLOG_PARTITION",
   // The certificates that client commands use.
   "PROGLOG_TLS_CA_FILE",

@@ -35,6 +35,7 @@ import { JSON_LINE_BYTES_MAX, readLines, watchLineEnds } from "../lines.ts";
 import { notice } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
+import { checkArgumentsAreUtf8 } from "../user-input.ts";
 import { currentTopicIfAny, isPrioritized, shapeOf } from "../topic-shape.ts";
 import * as limits from "../limits.ts";
 
@@ -110,6 +111,7 @@ export function define(command: Command, run: Run): void {
       recordSize,
     )
     .option("--json", "print each acknowledgement as a JSON line")
+    .hook("preAction", checkArgumentsAreUtf8)
     .action(async (_topic: unknown, options: ProduceOptions) => {
       if (options.keySeparator !== undefined && options.format === "json") {
         command.error("error: --format json already includes the keys: remove --key-separator");
@@ -233,7 +235,10 @@ async function* recordsOf(
   );
   const advice = {
     tooLong: sizeAdvice(recordBytesMax + 1, "--record-bytes-max"),
-    notText: ". For binary values, encode each one in base64 and use --format base64",
+    notText:
+      format === "value"
+        ? ". For binary values, encode each one in base64 and use --format base64"
+        : "",
   };
   for await (const line of readLines(input, "standard input", lineBytesMax, advice)) {
     lineNumber += 1;

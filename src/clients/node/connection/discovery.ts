@@ -103,8 +103,7 @@ export class Discovery {
         this.#host.responded(listings);
         return;
       } catch {
-        // The server may be unreachable, deny the request, or be too old for this method: try the
-        // next one.
+        // The server may be unreachable, or deny the request: try the next one.
       }
     }
   }

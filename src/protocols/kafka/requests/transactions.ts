@@ -221,8 +221,8 @@ function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): num
   const error = ProglogError.from(caught);
   if (transactionRejectionOf(error) === "old-connection") throw error;
   const errorCode = coordinatorErrorOf(error);
-  // Log the specific reason, because the client gets only a generic code for "denied" or "coordinator not available".
-  if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {
+  // Log the specific reason, because the client gets only a generic code.
+  if (errorCode === KAFKA_ERROR.transactionalIdDenied) {
     call.services.observer.log("warn", "kafka.transactions-refused", { reason: error.message });
   }
   // Log the remedy, because the clients' error message names Kafka's setting instead of this server's flag.
