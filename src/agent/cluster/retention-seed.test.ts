@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hearing } from "../../../test/support/heard.ts";
+import { startServer } from "../../../test/support/server.ts";
 import type { Replica, RetentionRule } from "#cluster/replica";
 import { seedRetention } from "./retention-seed.ts";
 
@@ -11,6 +12,7 @@ const WANTED = { retentionBytes: 0, retentionMs: 60_000 };
 class Follower {
   isLeading = false;
   readonly status = { lastIndex: 0 };
+  readonly levels = { current: 0 };
   readonly retention = {
     rule: { retentionBytes: 0, retentionMs: 0 },
     set(rule: RetentionRule): Promise<void> {
@@ -38,6 +40,11 @@ test("the first leader of a log sets the retention of its settings", async () =>
   await seedRetention(follower as unknown as Replica, WANTED, hearing().observer);
   follower.leads(1);
   assert.deepEqual(follower.retention.rule, WANTED);
+});
+
+test("a new server sets the retention, although its log already has the feature level", async (t) => {
+  const { replica } = await startServer(t, { retentionMs: WANTED.retentionMs });
+  assert.deepEqual(replica.retention.rule, WANTED);
 });
 
 test("if the first leader crashed before that, the next one logs that its settings are ignored", async () => {

@@ -1,4 +1,4 @@
-import { ProglogError } from "#base";
+import { BASE_LEVEL, ProglogError } from "#base";
 import type { Observer } from "#base";
 import type { Replica, RetentionRule } from "#cluster/replica";
 
@@ -39,9 +39,9 @@ export async function seedRetention(
   });
 }
 
-/** A log counts as new if it has at most the initial entry of its first leader. */
-function isNew({ status }: Replica): boolean {
-  return status.lastIndex <= 1;
+/** A log counts as new if it has at most the initial entry of its first leader, and the one with the feature level. */
+function isNew({ status, levels }: Replica): boolean {
+  return status.lastIndex <= (levels.current >= BASE_LEVEL ? 2 : 1);
 }
 
 function warnIfDifferent(present: RetentionRule, wanted: RetentionRule, observer: Observer): void {
