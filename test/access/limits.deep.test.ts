@@ -6,6 +6,7 @@ import { Agent, get } from "node:https";
 import { test } from "node:test";
 import { createSecureContext } from "node:tls";
 import { Client, credentials, status } from "@grpc/grpc-js";
+import { FEATURE_LEVEL_MAX } from "../../src/base/index.ts";
 import { BACKUP_METHODS, encodeBackupRequest } from "../../src/api/codecs/index.ts";
 import { issueCertificate } from "../../src/server/auth/index.ts";
 import type { ServerStatus } from "../../src/base/index.ts";
@@ -75,7 +76,7 @@ test("limits of a server refuse or drop for one subject, and say so", async (t) 
         call.cancel();
         channel.close();
       });
-      call.write(encodeBackupRequest({ kind: "barrier" }));
+      call.write(encodeBackupRequest({ kind: "barrier", featureLevelMax: FEATURE_LEVEL_MAX }));
       return new Promise((resolve) => {
         call.on("data", () => resolve(status.OK));
         call.on("error", ({ code }: { code: status }) => resolve(code));

@@ -52,11 +52,11 @@ async function setUp(t: TestContext, settings: Partial<AgentConfig>) {
   return { servers, packWith, joinTo };
 }
 
-/** "ok" or the error's code, for each order. */
+/** "ok" or the error's code, for each order. Servers that restart on other ports have no leader, hence the stale reads. */
 async function readsOn({ rpcAddress }: Agent): Promise<string[]> {
   const results: string[] = [];
   for (let at = 0; at < COUNT; at++) {
-    const url = `http://${rpcAddress}/v1/records?topic=orders&from=${at}&limit=1`;
+    const url = `http://${rpcAddress}/v1/records?topic=orders&from=${at}&limit=1&linearizable=false`;
     const text = await (await fetch(url)).text();
     results.push(
       text.includes(`order ${at};`) ? "ok" : (/DATA_LOSS|frozen/.exec(text)?.[0] ?? text),

@@ -66,14 +66,11 @@ test("--compact sets the policy, keeps retention, and enables a topic without co
   assert.doesNotMatch(await cli(server, "topic list"), /not enabled/);
 });
 
-test("--delete does not guess the partition of its key", async () => {
+test("--delete appends the tombstone to the partition of its key", async () => {
   await using server = await startTestServer();
   await cli(server, "topic create t --compact -p 4");
   await cli(server, "produce t -p all -K :", "c:1\n");
-  const refused = await runCli(["produce", "t", "--delete", "c", "--address", server.address]);
-  assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /t has 4 partitions.* add --partition all/);
-  await cli(server, "produce t -p all --delete c");
+  await cli(server, "produce t --delete c");
   assert.equal(await cli(server, "consume t -p all --format columns"), "2\t0\tc\t1\n2\t1\tc\t\n");
 });
 

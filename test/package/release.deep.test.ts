@@ -17,7 +17,7 @@ import { SCOPED_PROGRAM } from "./scoped-program.ts";
 const VERSION = "10.0.0";
 const IMAGE = "registry.invalid/example/proglog";
 const OLD_SECTION = "## [9.0.0] - 2026-01-01\n\n- Old.\n";
-const CHANGELOG = `# Changelog\n\n## [Unreleased]\n\n## [${VERSION}] - 2026-01-02\n\n- New.\n\n${OLD_SECTION}`;
+const CHANGELOG = `# Changelog\n\n## [Unreleased]\n\n## [${VERSION}] - 2026-01-02\n\n- New.\n\n### Upgrade steps\n\n- None.\n\n${OLD_SECTION}`;
 
 const needsTrustedPublishing = skipUnless(
   runProgram("npm", ["--version"]).localeCompare("11.5.1", "en", { numeric: true }) >= 0,
