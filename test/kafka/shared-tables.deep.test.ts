@@ -102,10 +102,10 @@ test("the idempotent producers of one user do not stop those of another", async 
   }
 });
 
-// 1,696 partitions fit. Of the reserve, a subject gets topics while it has fewer than are left.
+// 1,696 partitions fit. Of the reserve, a subject gets partitions while it has fewer than are left.
 for (const [partitions, created] of [
   [1, 1_848],
-  [2, 1_424],
+  [2, 924],
 ] as const) {
   test(`a user that creates topics of ${partitions} partitions on first use leaves room for another`, async (t) => {
     const { root, alice, bob } = await start(t, partitions);

@@ -559,8 +559,8 @@ export const retentionCountStepBytes: number = 256 * 1024;
 export const retentionFailedPasses = 60;
 
 /**
- * Extra topics beyond `partitionsMax` and `topicStateBytesMax`, so that subjects (client identities) can still
- * auto-create topics after another subject has filled the topic table. The extra topics need at most 1 MiB.
+ * Extra partitions beyond `partitionsMax` and `topicStateBytesMax`, so that subjects (client identities) can still
+ * create topics after another subject has filled the topic table. Their topics need about 1 MiB.
  */
 export const topicsReserved = 2_000;
 /**

@@ -23,24 +23,24 @@ export function topicsLeft({ partitionCount, encodedBytes }: TableSize): number 
 }
 
 /**
- * Counts the topics that each authenticated client (subject) has created. A full topic table still has some reserved
+ * Counts the partitions that each authenticated client (subject) has created. A full topic table still has some reserved
  * capacity, and these counts divide it among the clients. They cover only the current leader's term, because the log
  * does not store who created a topic.
  */
 export class TopicCreators {
-  readonly #creatorByTopic = new Map<string, string>();
+  readonly #creatorByTopic = new Map<string, { subject: string; partitions: number }>();
   readonly #countByCreator = new UsageBySubject();
 
-  created(topic: string, subject: string): void {
-    this.#creatorByTopic.set(topic, subject);
-    this.#countByCreator.add(subject, 1);
+  created(topic: string, subject: string, partitions: number): void {
+    this.#creatorByTopic.set(topic, { subject, partitions });
+    this.#countByCreator.add(subject, partitions);
   }
 
   deleted(topic: string): void {
-    const subject = this.#creatorByTopic.get(topic);
-    if (subject === undefined) return;
+    const creation = this.#creatorByTopic.get(topic);
+    if (creation === undefined) return;
     this.#creatorByTopic.delete(topic);
-    this.#countByCreator.add(subject, -1);
+    this.#countByCreator.add(creation.subject, -creation.partitions);
   }
 
   clear(): void {
@@ -58,15 +58,19 @@ export class TopicCreators {
 
   /**
    * Whether a client may create a topic in the reserve, which is extra capacity beyond the topic table's normal limit.
-   * The client must have created fewer topics than the reserve still has room for. This excludes a client that filled
+   * With that topic, the client must have created no more partitions than the reserve still has room for. This excludes a client that filled
    * the table. Any other client can take at most half of the remaining reserve, because each new topic both raises the
    * client's count and shrinks the reserve.
    */
-  mayUseReserve(subject: string, { partitionCount, encodedBytes }: TableSize): boolean {
+  mayUseReserve(
+    subject: string,
+    partitions: number,
+    { partitionCount, encodedBytes }: TableSize,
+  ): boolean {
     const beyond = Math.max(
       partitionCount - baseLimits.partitionsMax,
       (encodedBytes - baseLimits.topicStateBytesMax) / TOPIC_BYTES_MAX,
     );
-    return this.countOf(subject) < logLimits.topicsReserved - beyond;
+    return this.countOf(subject) + partitions <= logLimits.topicsReserved - Math.max(0, beyond);
   }
 }

@@ -55,8 +55,13 @@ export type TopicRequest = {
 /**
  * Validates a request, and returns the topic change to append to the log. Returns undefined if the request would change
  * nothing. Throws `INVALID_ARGUMENT`, `UNKNOWN_LOG` or `RESOURCE_EXHAUSTED` if the request is rejected.
+ * `fitsReserve` tells if a new topic may exceed the limits of the table.
  */
-export function planChange(request: TopicRequest, topics: TopicTable): TopicChange | undefined {
+export function planChange(
+  request: TopicRequest,
+  topics: TopicTable,
+  fitsReserve?: (partitions: number) => boolean,
+): TopicChange | undefined {
   const { name } = request;
   checkTopicName(name);
   if (name === DEFAULT_TOPIC) throw aboutDefault();
@@ -69,7 +74,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
     checkNewTopicSettings(settings);
     if (isPrioritized) checkPrioritized(settings, partitions);
     checkUnfinished(settings, {});
-    checkCapacity(topics, partitions);
+    if (fitsReserve?.(partitions) !== true) checkCapacity(topics, partitions);
     return { kind: "create", name, partitions, settings };
   }
   const topic = topics.named(name);
