@@ -95,7 +95,7 @@ async function httpRead(server: Agent, query: string, accept = "*/*"): Promise<s
   return inText(await (await fetch(url, { headers: { accept } })).text());
 }
 
-test("reads without follow end before an open transaction", async (t) => {
+test("stale reads without follow end before an open transaction", async (t) => {
   const { server, client, orders, cli } = await sceneOf(t);
   const page = connectBrowser(`http://${server.httpAddress}`);
   const { stable, next } = await orders.offsets();
@@ -103,17 +103,18 @@ test("reads without follow end before an open transaction", async (t) => {
   assert.equal((await page.describeTopic(topic)).partitions[0]?.stable, STABLE);
   assert.equal((await client.describeTopic(topic)).partitions[0]?.stable, STABLE);
 
+  const stale = { consistency: "stale" } as const;
   for (const one of [orders, page.topic(topic, { partition: 0 })]) {
-    assert.deepEqual(await all(one.records()), COMMITTED);
-    assert.deepEqual(await all(one.records({ limit: 3 })), COMMITTED.slice(0, 3));
+    assert.deepEqual(await all(one.records(stale)), COMMITTED);
+    assert.deepEqual(await all(one.records({ ...stale, limit: 3 })), COMMITTED.slice(0, 3));
     assert.deepEqual(await all(one.records({ limit: 4, follow: true })), COMMITTED);
-    assert.deepEqual(await all(one.records({ from: new Date(0) })), COMMITTED);
-    for (const from of [10, 14]) assert.deepEqual(await all(one.records({ from })), []);
+    assert.deepEqual(await all(one.records({ ...stale, from: new Date(0) })), COMMITTED);
+    for (const from of [10, 14]) assert.deepEqual(await all(one.records({ ...stale, from })), []);
     assert.equal(shown(await one.read(0)), "3 a");
   }
   const whole = { partition: "all" } as const;
   for (const each of [client.topic(topic, whole), page.topic(topic, whole)]) {
-    assert.deepEqual(await all(each.records()), COMMITTED);
+    assert.deepEqual(await all(each.records(stale)), COMMITTED);
     for (const newestFirst of [false, true]) {
       const found: string[] = [];
       for await (const { records } of each.search({ newestFirst })) {
@@ -125,7 +126,7 @@ test("reads without follow end before an open transaction", async (t) => {
   for (const accept of ["*/*", "text/event-stream"]) {
     for (const partition of ["0", "all"]) {
       assert.deepEqual(
-        await httpRead(server, `partition=${partition}&follow=false`, accept),
+        await httpRead(server, `partition=${partition}&follow=false&linearizable=false`, accept),
         COMMITTED,
       );
     }
@@ -151,10 +152,11 @@ for (const result of ["commit", "abort"] as const) {
     const whole = { partition: "all" } as const;
     const exporting = beginCli(cli("log", "export", "-t", topic));
     const streams = [
-      orders.records({ consistency: "linearizable" }),
+      orders.records(),
+      page.topic(topic).records(),
       orders.records({ minOffset: 14 }),
       orders.records(following),
-      client.topic(topic, whole).records({ consistency: "linearizable" }),
+      client.topic(topic, whole).records(),
       client.topic(topic, whole).records(following),
       page.topic(topic, { partition: 0 }).records({ minOffset: 14 }),
       page.topic(topic, whole).records(following),
@@ -164,9 +166,7 @@ for (const result of ["commit", "abort"] as const) {
     );
     const url = `http://${server.httpAddress}/v1/records?topic=${topic}`;
     const answers = await Promise.all(
-      ["partition=0&linearizable=true", "partition=all&min_offset=14"].map((query) =>
-        fetch(`${url}&${query}`),
-      ),
+      ["partition=0", "partition=all&min_offset=14"].map((query) => fetch(`${url}&${query}`)),
     );
     const fromEnd = await fetch(`${url}&partition=0&from=end&follow=true&limit=${later.length}`);
     const singles = [orders.read(STABLE), orders.read(10)];

@@ -73,7 +73,7 @@ test("a server that loses its archive ends with archive-restore, and otherwise o
   const { stdout } = await runCli(["cluster", "status", "--address", first.rpcAddress]);
   assert.match(
     stdout,
-    /^archive .+ has index 1, \d+ ms behind, stopped: .* belongs to the cluster/m,
+    /^archive .+ has index 2, \d+ ms behind, stopped: .* belongs to the cluster/m,
   );
 
   await untilArchived(second);
@@ -93,7 +93,7 @@ test("an unusable store stops no append, but a start from it and a clean stop th
   await append(agent, "one");
   await heard.told("archive.failed");
   await append(agent, "two");
-  await assert.rejects(agent.close(), /up to index 1 of 3 \(.*\): keep the data directory/);
+  await assert.rejects(agent.close(), /up to index 2 of 4 \(.*\): keep the data directory/);
 
   await assert.rejects(servers.start("b", RESTORES), { code: "CONFIGURATION" });
   await assert.rejects(servers.start("b"), /the restore into .* did not finish/);
@@ -109,7 +109,7 @@ test("a restored directory has a new cluster id, and gets its names at its first
   await append(original, "one", "two");
   await untilArchived(original);
   const options = { store: servers.store, dataDir: servers.path("b") };
-  const target = { kind: "index", index: 2 } as const;
+  const target = { kind: "index", index: 3 } as const;
   await assert.rejects(
     restoreDataDirectory({ ...options, target, takeOver: true }),
     /point-in-time restore cannot take over/,
@@ -147,7 +147,7 @@ test("a recovered server continues the archive after a take-over, unless its log
 
   const dataDir = servers.path("a");
   const { clusterId } = await recoverDataLog(dataDir);
-  assert.deepEqual(await takeOverArchive({ store, dataDir }), { clusterId, archivedIndex: 2 });
+  assert.deepEqual(await takeOverArchive({ store, dataDir }), { clusterId, archivedIndex: 3 });
   await untilArchived(await servers.start("a"));
 });
 
