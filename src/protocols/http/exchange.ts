@@ -14,7 +14,7 @@ import type {
 } from "#base";
 import { boundedText, failureOf, QuotaTurn } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable, QuotaKey } from "#server/service";
-import { checkBody, declaredLength, paceBody, receiveBody } from "./body.ts";
+import { checkBody, checkBodyText, declaredLength, paceBody, receiveBody } from "./body.ts";
 import type { TooLarge } from "./body.ts";
 import { challengeOf } from "./challenge.ts";
 import { clientIdIn } from "./client-id.ts";
@@ -197,6 +197,7 @@ export class HttpExchange {
     const bodyBytesMax = Math.floor(
       this.#host.limits.bodyBytesMax * (recordLimit / recordBytesMax),
     );
+    let body: Buffer;
     try {
       checkBody(this.request, bodyBytesMax, tooLarge);
       if (this.#awaitsContinue) {
@@ -205,15 +206,17 @@ export class HttpExchange {
       }
       const receiving = receiveBody(this.request, bodyBytesMax, tooLarge, this.open);
       paceBody(this.request, bodyBytesMax, this.open, this.sender);
-      const body = await receiving;
+      body = await receiving;
       this.throwIfRevoked();
       this.call.received(body.length);
       this.client?.count(0, body.length, 0);
-      return body;
     } catch (error) {
       this.#bodyRejected = true;
       throw error;
     }
+    // The whole body has arrived, so the connection stays usable after this error.
+    checkBodyText(body);
+    return body;
   }
 
   json(status: number, value: unknown, headers?: Headers): void {
