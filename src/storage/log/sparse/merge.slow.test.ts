@@ -269,14 +269,17 @@ test("a merge that keeps waiting for the removal of emptied records logs a warni
       if (level === "warn") warnings.push(`${event}: ${String(fields?.["reason"])}`);
     },
   };
-  const { log } = await newLog({ observer });
+  const clock = new ManualClock();
+  const { log } = await newLog({ observer, clock });
   const rig = rigOf(log);
   const emptiedIndex = putEmptied(rig);
   await addTraffic(rig, 30);
   await log.retention.reclaim.run();
   assert.equal(log.entries.isSparseAt(emptiedIndex), false);
+  await log.retention.reclaim.run();
   assert.deepEqual(warnings, [], "a short lag is normal");
 
+  clock.advance(limits.mergeRetryMs);
   await log.retention.reclaim.run();
   assert.match(warnings.splice(0).join(), /^log.rewrite-failed: .*01\.log cannot be merged yet/);
 
