@@ -7,9 +7,11 @@ import {
   mkdir,
   mkdtemp,
   readdir,
+  readFile,
   rename,
   rm,
   symlink,
+  writeFile,
 } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -176,29 +178,39 @@ test("a file system has fixed owners if a new file gets other owners or permissi
     assert.deepEqual(await readdir(directory), []);
   }));
 
-test("a link anywhere in the log is rejected, and its target is unchanged", needsSymlinks, () =>
-  withDirectory(async (directory) => {
-    const log = await openLog(directory);
-    await log.append([{ value: Buffer.from("hello") }]);
-    await log.close();
-    const files = (await readdir(join(directory, "logs", "default"))).map((name) =>
-      join("logs", "default", name),
-    );
-    assert.ok(files.length >= 5, files.join(" "));
-    for (const name of ["meta.json", "logs", join("logs", "default"), ...files]) {
-      const path = join(directory, name);
-      const elsewhere = join(directory, "..", "elsewhere");
-      await rename(path, elsewhere);
-      await symlink(elsewhere, path);
-      await assert.rejects(openLog(directory), (error: Error & { code?: string }) => {
-        assert.equal(error.code, "CONFIGURATION", `${name}: ${error.message}`);
-        assert.ok(error.message.startsWith(`${path} is a symbolic link: `), error.message);
-        return true;
-      });
-      await rm(path);
-      await rename(elsewhere, path);
-    }
-    await using again = await openLog(directory);
-    assert.equal(again.nextOffset, 1);
-  }),
+test(
+  "a link anywhere in the log is rejected or ignored, and its target is unchanged",
+  needsSymlinks,
+  () =>
+    withDirectory(async (directory) => {
+      const log = await openLog(directory);
+      await log.append([{ value: Buffer.from("hello") }]);
+      await log.close();
+      const files = (await readdir(join(directory, "logs", "default"))).map((name) =>
+        join("logs", "default", name),
+      );
+      assert.ok(files.length >= 5, files.join(" "));
+      for (const name of ["meta.json", "logs", join("logs", "default"), ...files]) {
+        const path = join(directory, name);
+        const elsewhere = join(directory, "..", "elsewhere");
+        await rename(path, elsewhere);
+        await symlink(elsewhere, path);
+        if (name.endsWith(".parts")) {
+          // This file is only a cache, so the log does without it.
+          await writeFile(elsewhere, "another file");
+          await (await openLog(directory)).close();
+          assert.equal(await readFile(elsewhere, "utf8"), "another file");
+        } else {
+          await assert.rejects(openLog(directory), (error: Error & { code?: string }) => {
+            assert.equal(error.code, "CONFIGURATION", `${name}: ${error.message}`);
+            assert.ok(error.message.startsWith(`${path} is a symbolic link: `), error.message);
+            return true;
+          });
+        }
+        await rm(path);
+        await rename(elsewhere, path);
+      }
+      await using again = await openLog(directory);
+      assert.equal(again.nextOffset, 1);
+    }),
 );
