@@ -197,7 +197,7 @@ test("the procedures of the manual work on five servers", async (t) => {
   });
 
   await section("Finalize the upgrade", async ({ take }) => {
-    assert.match(await machines.operate(take().text), /^the upgrade is finalized: /);
+    assert.match(await machines.operate(take().text), /^the upgrade is already finalized: /);
   });
 
   await section("Recover from quorum loss", async ({ next }) => {
