@@ -317,6 +317,13 @@ export function jobTests(): void {
     await page.getByText("“consume” permission on monitored.").waitFor();
     await page.getByRole("combobox", { name: "Topic" }).selectOption("read");
     await untilCounts(page, { Delayed: 1 });
+    // Another principal has created the group.
+    assert.deepEqual(await buttonsOf("Retrying", "stuck"), []);
+    assert.deepEqual(await buttonsOf("Delayed", "later"), []);
+    await showJobs(page, "Dead");
+    await page.getByText("“consume” permission on read.work.dead").waitFor();
+    await page.getByRole("combobox", { name: "Topic" }).selectOption("write");
+    await untilCounts(page, { Delayed: 1 });
     assert.deepEqual(await buttonsOf("Retrying", "stuck"), [
       "Cancel all",
       "Retry all",
@@ -324,11 +331,6 @@ export function jobTests(): void {
       "Skip",
       "Cancel",
     ]);
-    assert.deepEqual(await buttonsOf("Delayed", "later"), []);
-    await showJobs(page, "Dead");
-    await page.getByText("“consume” permission on read.work.dead").waitFor();
-    await page.getByRole("combobox", { name: "Topic" }).selectOption("write");
-    await untilCounts(page, { Delayed: 1 });
     assert.deepEqual(await buttonsOf("Dead", "lost"), [
       "Discard all",
       "Redrive all",

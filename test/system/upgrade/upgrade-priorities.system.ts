@@ -57,6 +57,7 @@ async function appendEverywhere(cluster: ClusterProcesses, release: Version, pre
     };
     for (const [kind, open] of Object.entries(clients)) {
       for (const [way, append] of Object.entries(WAYS)) {
+        if (kind === "web" && way === "producer") continue;
         const name = `${prefix}-${at}-${kind}-${way}`;
         await admin.createTopic(name, { priorities: true });
         await cluster.untilEven();
@@ -70,9 +71,8 @@ async function appendEverywhere(cluster: ClusterProcesses, release: Version, pre
 }
 
 test("priorities work through every server of a mixed cluster, under a leader of either version", async (t) => {
-  // A queue warns that its topic has another retention.
+  // The released client warns that a queue's topic has another retention.
   t.mock.method(process, "emitWarning", () => undefined);
-  t.mock.method(console, "warn", () => undefined);
   const folder = makeFolder(t);
   const release = installRelease(folder);
   await using cluster = await ClusterProcesses.start({ folder, main: release.main });

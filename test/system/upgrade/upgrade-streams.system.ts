@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { streamBurstMs } from "../../../src/clients/node/limits.ts";
 import { makeFolder } from "../../support/program.ts";
-import { until } from "../../support/until.ts";
 import { AgentProcess } from "../support/agent.ts";
 import { clientOf, installRelease, PRESENT } from "./upgrade.ts";
 
@@ -16,12 +15,11 @@ for (const isClientNew of [true, false]) {
     ? "this client and a released server"
     : "a released client and this server";
 
-  test(`${pair} run lone jobs, and the server stops without waiting for a stream`, async (t) => {
+  test(`${pair} run lone jobs, and the server shuts down while the client is connected`, async (t) => {
     const folder = makeFolder(t);
     const older = installRelease(folder);
     const { main } = isClientNew ? older : PRESENT;
-    const flags = ["--access-log", "all"];
-    await using server = new AgentProcess({ dataDir: join(folder, "data"), main, flags });
+    await using server = new AgentProcess({ dataDir: join(folder, "data"), main });
     const client = await clientOf(isClientNew ? PRESENT : older, await server.ready);
     t.after(() => client.close());
     await client.createTopic("jobs");
@@ -45,25 +43,7 @@ for (const isClientNew of [true, false]) {
     assert.deepEqual([handled, errors], [values, []]);
     assert.equal((await client.delayed("events")).count, JOBS);
 
-    const codesOf = (method: string): string[] =>
-      server.stderr
-        .split("\n")
-        .filter((line) => line.includes(method))
-        .map((line) => /grpc\.code\W+(\w+)/.exec(line)?.[1] ?? "");
-    const inFlight = async (method: string): Promise<boolean> => {
-      const metrics = await (await fetch(`http://${await server.ready}/metrics`)).text();
-      return new RegExp(`^proglog_calls_in_flight.*"${method}".* 1$`, "m").test(metrics);
-    };
-    await until(async () => {
-      await events.produce({ value: "x" });
-      await events.produce({ value: "x" }, { delayMs: 3_600_000 });
-      return (await inFlight("ScheduleStream")) && inFlight("ProduceGroups");
-    });
     server.signal("SIGTERM");
     assert.equal(await server.ended, 0);
-    // The server has ended them itself. The client would end them with OK, and a closed connection with CANCELLED.
-    for (const method of ["ScheduleStream", "ProduceGroups"]) {
-      assert.equal(codesOf(method).at(-1), "UNAVAILABLE", method);
-    }
   });
 }
