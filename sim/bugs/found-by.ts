@@ -228,6 +228,8 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "repeated-end-unconfirmed": { rule: "K3", by: "scenario", name: "transaction-commit-at-deposed-leader" },
   "stable-before-applied": { rule: "K4", by: "scenario", name: "transaction-offsets-behind-commit" },
   "retention-passes-open": { rule: "K6", by: "scenario", name: "transaction-open-past-retention" },
+  "fetch-delivers-emptied": { rule: "K2", by: "scenario", name: "transaction-erased-in-batch" },
+  "skip-drops-neighbours": { rule: "K2", by: "scenario", name: "transaction-erased-in-batch" },
   "switch-before-commit": { rule: "L5", by: "sim", subject: "compaction", minutes: 0.07, seed: 2, replicas: 3 },
   "switch-of-a-partial-copy": { rule: "L3", by: "sim", subject: "compaction", minutes: 0.07, seed: 1, replicas: 3 },
   "round-passes-stable-offset": { rule: "L7", by: "sim", subject: "compaction", minutes: 0.07, seed: 10, replicas: 3 },

@@ -133,4 +133,18 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
     replace: "if (isOld) {",
     why: "retention deletes records that readers could not get yet",
   },
+  {
+    name: "fetch-delivers-emptied",
+    file: "src/protocols/kafka/fetch/partition-read.ts",
+    find: "if (this.#mustSkip(read)) read = await this.#skipErased(read, this.#next);",
+    replace: "",
+    why: "a Fetch delivers erased records as empty ones, which a consumer cannot parse",
+  },
+  {
+    name: "skip-drops-neighbours",
+    file: "src/storage/log/topics/erasures.ts",
+    find: "await dropRecords(batch, ranges, offset)",
+    replace: "await dropRecords(batch, [offsetsOf(batch)], offset)",
+    why: "a Fetch skips the other records of a batch together with an erased one",
+  },
 ];

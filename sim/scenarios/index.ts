@@ -183,6 +183,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     (await ofTransactions()).commitAtDeposedLeader(),
   "transaction-offsets-behind-commit": async () => (await ofTransactions()).offsetsBehindCommit(),
   "transaction-emptied-open-batch": async () => (await ofTransactions()).emptiedOpenBatch(),
+  "transaction-erased-in-batch": async () => (await ofTransactions()).erasedInBatch(),
   "transaction-open-past-retention": async () => (await ofTransactions()).openPastRetention(),
   "transaction-vanished-producer": async () => (await ofTransactions()).vanishedProducer(),
   "transaction-commit-during-shutdown": async () => (await ofTransactions()).commitDuringShutdown(),

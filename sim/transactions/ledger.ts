@@ -3,7 +3,8 @@
  * code of the log. The rules of the subject:
  *
  * - K1: one entry ends a transaction, with the same result in all its partitions and its group.
- * - K2: a filtered read returns no open or aborted record, and omits no committed one (`readers.ts`).
+ * - K2: a filtered read returns no open or aborted record, and omits no committed one. A Fetch skips only erased
+ *   records, and never returns them empty (`readers.ts`).
  * - K3: an acknowledged commit has exactly the records that its producer sent in it.
  * - K4: each input is once in the output, and a stable offset of the group is the next input.
  * - K5: under a stable leader, a transaction ends within its timeout (`run.ts`).

@@ -15,6 +15,8 @@ export const TARGETS: readonly TopicPartition[] = [
 
 /** Undefined is the read of native clients. */
 type Isolation = "committed" | "uncommitted" | undefined;
+/** By default, a Fetch skips an erased record. A partition's reader returns it without a key and a value. */
+type ErasedForm = "skip" | "empty";
 type Reader = NonNullable<ReturnType<Served["topics"]["partition"]>>;
 
 const ISOLATIONS: readonly Isolation[] = [undefined, undefined, "committed", "uncommitted"];
@@ -73,14 +75,26 @@ export class Readers {
     });
   }
 
-  /** One Fetch with `read_committed`. A new connection has no read-ahead, which has a real timer. */
   async fetchAny(): Promise<void> {
-    const { leader, ledger } = this.#stage;
-    const { topic, partition } = this.#pick(TARGETS.slice(0, 2));
-    const reader = leader?.served?.topics.partition({ topic, partition });
+    const target = this.#pick(TARGETS.slice(0, 2));
+    const reader = this.#stage.leader?.served?.topics.partition(target);
     if (reader === undefined) return;
-    const fetchOffset = this.#drawOffset(reader);
-    const partitionMaxBytes = this.#pick(READ_BYTES);
+    await this.fetch(target, this.#drawOffset(reader), this.#pick(READ_BYTES));
+  }
+
+  /**
+   * One Fetch with `read_committed`. Resolves with the offset behind the batches. A new connection has no read-ahead,
+   * which has a real timer.
+   */
+  async fetch(
+    target: TopicPartition,
+    fetchOffset: number,
+    partitionMaxBytes: number,
+  ): Promise<number> {
+    const { leader, ledger } = this.#stage;
+    const { topic, partition } = target;
+    const reader = leader?.served?.topics.partition(target);
+    if (reader === undefined) return fetchOffset;
     const route = new Route(this.#network);
     const topics = [{ topic, partitions: [{ partition, fetchOffset, partitionMaxBytes }] }];
     const request = { maxWaitMs: 0, minBytes: 1, isolationLevel: READ_COMMITTED, topics };
@@ -94,7 +108,8 @@ export class Readers {
       at = end;
     }
     const known = ledger.partition(reader.topicId, partition);
-    if (known !== undefined) this.#compare("a Fetch", known, fetchOffset, batches, "committed");
+    if (known === undefined) return fetchOffset;
+    return this.#compare("a Fetch", known, fetchOffset, batches, "committed", "skip");
   }
 
   /** Reads all partitions of a server from its disk, to their end. */
@@ -127,7 +142,8 @@ export class Readers {
     this.#stage.follow();
     const known = ledger.partition(reader.topicId, reader.partition);
     const who = `a read of ${machine.name} (${isolation ?? "native"}, ${cached ? "memory" : "disk"})`;
-    return known === undefined ? offset : this.#compare(who, known, offset, batches, isolation);
+    if (known === undefined) return offset;
+    return this.#compare(who, known, offset, batches, isolation, "empty");
   }
 
   #compare(
@@ -136,6 +152,7 @@ export class Readers {
     offset: number,
     batches: readonly Uint8Array[],
     isolation: Isolation,
+    erasedForm: ErasedForm,
   ): number {
     const read = batches.map(batchFactsOf);
     const end = read.at(-1)?.to;
@@ -158,9 +175,10 @@ export class Readers {
         const value = values.get(at);
         if (!isShown && value !== undefined) return fail(at, `shows a record that is ${state}`);
         if (!isShown || value === batch.values.get(at)) continue;
-        const isErased =
-          value === null && known.erased.some(({ from, to }) => from <= at && at < to);
-        if (!isErased) return fail(at, `has "${inputOf(String(value))}" for a record`);
+        const isErased = known.erased.some(({ from, to }) => from <= at && at < to);
+        if (isErased && value === (erasedForm === "skip" ? undefined : null)) continue;
+        if (value === undefined) return fail(at, "omits a record");
+        return fail(at, `has "${inputOf(String(value))}" for a record`);
       }
     }
     return end;

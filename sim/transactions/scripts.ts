@@ -272,6 +272,20 @@ export const emptiedOpenBatch: Script = script("version1", async (lab) => {
   }
 });
 
+/** A record in the middle of a committed batch is erased. Storms rarely fetch such a batch. */
+export const erasedInBatch: Script = script("version2", async (lab) => {
+  for (const { target, values } of batchesOf(0, 0, 6)) {
+    await lab.must((session) => session.addPartition(target));
+    await lab.must((session) => session.produce(target, values));
+  }
+  await lab.commit(6);
+  await lab.call(lab.leader, ({ replica }) =>
+    replica.eraser.eraseRecords(EVEN, { from: 1, to: 2 }),
+  );
+  const end = (await lab.play.answer(lab.readers.fetch(EVEN, 0, 64 * 1_024))) ?? 0;
+  lab.play.expect("X2", end >= 3, `the Fetch ends at ${end}`);
+});
+
 /** The records of a transaction are older than their topic keeps them before it ends. */
 export const openPastRetention: Script = script("version2", async (lab) => {
   await lab.write(0);
