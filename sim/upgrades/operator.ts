@@ -10,6 +10,7 @@ const RESTARTS_PER_MINUTE = 10;
 const UPGRADES_OF_ALL_PER_MINUTE = 3;
 const REQUESTS_PER_MINUTE = 60;
 const DOWN_MS_MAX = 3_000;
+const EARLY_UPGRADE_MS = 1_000;
 const HANG_CHANCE = 0.25;
 /** Longer than the leader waits for a confirmation. */
 const HANG_MS = 4_000;
@@ -24,6 +25,7 @@ export class Operator {
   readonly #fleet: MixedFleet;
   readonly #clients: Clients<Host>;
   readonly #random: Random;
+  readonly #history: History;
   /** From 0 to 1: how much of the storm has passed. */
   #progress: () => number = () => 0;
   #topics = 0;
@@ -31,6 +33,7 @@ export class Operator {
   constructor(fleet: MixedFleet, clients: Clients<Host>, history: History) {
     this.#fleet = fleet;
     this.#clients = clients;
+    this.#history = history;
     this.#random = fleet.world.random("operator");
     for (const [at, host] of fleet.machines.entries()) {
       if (history === "founded-oldest") {
@@ -51,8 +54,14 @@ export class Operator {
     this.#clients.repeat(RESTARTS_PER_MINUTE, () => {
       this.#reinstall(fleet.machines[below(this.#random, fleet.machines.length)] as Host);
     });
-    this.#clients.repeat(UPGRADES_OF_ALL_PER_MINUTE, () => this.#upgradeAll());
+    this.#clients.repeat(UPGRADES_OF_ALL_PER_MINUTE, () => {
+      this.#upgradeAll(chance(this.#random, 0.5) ? DOWN_MS_MAX : 1);
+    });
     this.#clients.repeat(REQUESTS_PER_MINUTE, () => this.#request());
+    if (this.#history === "founded-oldest" && chance(this.#random, 0.5)) {
+      fleet.world.after(EARLY_UPGRADE_MS, () => this.#upgradeEarly());
+    }
+    if (this.#history !== "founded-current") this.#clients.later(stormMs / 2, () => this.#grow());
     fleet.onLearner = (host) => {
       if (!fleet.haveFaultsEnded && chance(this.#random, 0.7)) this.#reinstall(host);
     };
@@ -98,9 +107,8 @@ export class Operator {
   }
 
   /** Upgrades all servers, one after another or together. Single restarts would rarely leave all on the newest release. */
-  #upgradeAll(): void {
+  #upgradeAll(spreadMs: number): void {
     const fleet = this.#fleet;
-    const spreadMs = chance(this.#random, 0.5) ? DOWN_MS_MAX : 1;
     for (const host of fleet.machines) {
       if (Object.keys(host.release).length === 0) continue;
       this.#clients.later(spreadMs, () => {
@@ -108,6 +116,21 @@ export class Operator {
         fleet.takeDown(host, 100);
       });
     }
+  }
+
+  /** Upgrades all servers together while the log is below the base level. Single restarts usually raise it first. */
+  #upgradeEarly(): void {
+    const { machines, haveFaultsEnded } = this.#fleet;
+    // The restart could otherwise truncate the old level, and the storm would lack its rise from that level.
+    const holders = machines.filter(({ log }) => (log?.control.featureLevel ?? 0) > 0);
+    if (!haveFaultsEnded && holders.length > machines.length / 2) this.#upgradeAll(1);
+  }
+
+  /** Adds a server to an upgraded cluster. Random joins rarely make a learner the only obstacle to a finalize. */
+  #grow(): void {
+    if (!this.#fleet.oneCluster.isMade) return;
+    this.#upgradeAll(1);
+    this.#fleet.addServer();
   }
 
   #drawRelease(): ReleaseOptions {
