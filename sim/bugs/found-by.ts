@@ -282,7 +282,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "hold-needs-commit": { rule: "U6", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
   "hold-ends-with-member": { rule: "U6", by: "sim", subject: "queues", minutes: 0.1, seed: 8, replicas: 3 },
   "lookup-ignores-restore": { rule: "U7", by: "sim", subject: "queues", minutes: 0.1, seed: 5, replicas: 3 },
-  "outputs-use-whole-reserve": { rule: "U11", by: "sim", subject: "queues", minutes: 0.1, seed: 6, replicas: 3 },
+  "outputs-use-whole-reserve": { rule: "U9", by: "sim", subject: "queues", minutes: 0.1, seed: 2, replicas: 3 },
   "waiting-result-fails": { rule: "U8", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
   "outputs-ignore-backlog": { rule: "U10", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
   "combined-lease-in-transaction": { rule: "U12", by: "sim", subject: "queues", minutes: 0.1, seed: 5, replicas: 3 },

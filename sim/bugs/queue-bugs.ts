@@ -63,7 +63,7 @@ export const QUEUE_BUGS: readonly Mistake[] = [
     file: "src/cluster/replica/limits.ts",
     find: "outputs: 0.75",
     replace: "outputs: 0",
-    why: "a stalled pipeline takes the room of dead letters and leases, and never drains",
+    why: "a stalled pipeline takes the room of dead letters and leases, which stops all workers",
   },
   {
     name: "waiting-result-fails",

@@ -80,7 +80,8 @@ export class Stalls {
       await served.consumers.work(requestOf(VISITOR, BY_AGE), { subject: "" });
       return pipeline.produce(served, MAILS);
     });
-    await this.#order(DISK_ORDERS, OUTPUT_BYTES, hasBallast ? stage.pick(0.1, 0.5) : 0.1);
+    // A dead letter that does not fit also stops the outputs, so only a stall without any depends on their own limit.
+    await this.#order(DISK_ORDERS, OUTPUT_BYTES, hasBallast ? stage.pick(0, 0, 0.1, 0.5) : 0.1);
     const members = cluster.members();
     const small = stage.chance(0.5) ? members : members.slice(stage.below(members.length));
     await limitDisks(script.play, small, roomBytes);
