@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { below, chance, ProglogError, type Random, seededRandom } from "../../src/base/index.ts";
 import type { CrashOptions } from "../disk/index.ts";
+import { collectRejections } from "../harness/index.ts";
 import { checkErasedBytes, checkHealth, checkRepaired, checkVerify } from "./checks.ts";
 import { checkDirectory } from "./directory-checks.ts";
 import type { Driver, Operation } from "./driver.ts";
@@ -53,8 +54,7 @@ class Run {
   }
 
   async result(): Promise<RunResult> {
-    const onUnhandled = (error: unknown): void => this.#report("background", error);
-    process.on("unhandledRejection", onUnhandled);
+    const restore = collectRejections((error) => this.#report("background", error));
     try {
       await this.#overlap();
       if (this.#violation === undefined) await this.#aftermath();
@@ -62,7 +62,7 @@ class Run {
       this.#report(this.#stage, error);
     } finally {
       this.#driver.machine.gate.freeze();
-      process.off("unhandledRejection", onUnhandled);
+      restore();
     }
     return { violation: this.#violation, hasOverlapped: this.#hasOverlapped };
   }
