@@ -23,11 +23,14 @@ const RARE_STATES = [
   "reserveUsedUp.deadLetters",
 ];
 const SEEDS_MAX = 30;
+/** Later seeds run longer, because a short storm often has none of the operator's rarest commands. */
+const SHORT_SEEDS = 10;
 
 test("the storms of queues reach every rare state", async (t) => {
   let missing = RARE_STATES;
   for (let seed = 1; seed <= SEEDS_MAX && missing.length > 0; seed++) {
-    const result = await run({ subject: "queues", seed, replicas: 3, minutes: 0.15 });
+    const minutes = seed <= SHORT_SEEDS ? 0.15 : 1;
+    const result = await run({ subject: "queues", seed, replicas: 3, minutes });
     assertClean(result);
     missing = missing.filter((name) => result.counts?.[name] === undefined);
     t.diagnostic(`missing after seed ${seed}: ${missing.join(", ")}`);
