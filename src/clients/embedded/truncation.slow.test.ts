@@ -43,6 +43,18 @@ test("a log that no server has used can be truncated before a damaged record", a
   assert.equal(log.nextOffset, 1);
 });
 
+test("a damaged entry is not truncated after a server's commit, because it could end a transaction", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await using log = await open(disk);
+  await log.append([{ value: "committed" }]);
+  log.storage.setCommitIndex(log.storage.lastIndex);
+  for (const value of ["uncommitted", "damaged"]) await log.append([{ value }]);
+  const path = segmentPath("/data/logs/default", 1, "log");
+  disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf("damaged"));
+  await assert.rejects(log.truncateBack(1), { code: "DATA_LOSS" });
+  assert.equal(log.nextOffset, 3);
+});
+
 test("a read during a truncation sees neither deleted data nor damage", async () => {
   const { disk, log } = await withDeletions();
   const reads: Promise<unknown>[] = [];
