@@ -9,7 +9,7 @@ import { root } from "../support/root.ts";
 const NAMES: Readonly<Record<string, string>> = {
   ".": `Client ClusterClient Producer ProglogError RecordStream Sent Topic TypedLog TypedProducer
     WholeTopic bytes connect json registerScheme text`,
-  "./log": "EmbeddedLog EmbeddedRecords openLog",
+  "./log": "EmbeddedLog EmbeddedRecords openLog realDisk",
   "./agent": "completeConfig letHeapGrow loadConfig startAgent",
   "./browser": "HttpLog ProglogError connect textOf",
   "./testing": "startTestServer",
@@ -24,7 +24,7 @@ test("the package has five entry points", () => {
 });
 
 for (const [entry, names] of Object.entries(NAMES)) {
-  test(`${join("proglog", entry)} exports the documented names, and no others`, async () => {
+  test(`${join("proglog", entry)} exports the listed names, and no others`, async () => {
     const declarations = exports[entry]?.default.types ?? "";
     const source = join(
       root,
