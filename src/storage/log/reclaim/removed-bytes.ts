@@ -43,16 +43,26 @@ export async function removedBytesIn(
   const sizes = sizesOf(segment, next.head);
   const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizes;
   const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
-  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
+  let lastErasureIndex = 0;
+  const noteKept: OnKept = (partition, hasRemoved) => {
+    lastErasureIndex = Math.max(lastErasureIndex, topics.erasures.lastIndexIn(partition));
+    onKept?.(partition, hasRemoved);
+  };
+  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, noteKept);
+  // A lagging server receives erased batches without their content, but the table counts their original size. The
+  // missing bytes may therefore belong to live batches, and must not hide the removed ones beside them.
+  const missingBytes =
+    lastErasureIndex > segment.firstIndex ? Math.max(0, knownBytes - inTopics) : 0;
+  const storedBytes = Math.max(0, keptBytes - missingBytes);
   // `mayGo` is the number of bytes that removing all records of named topics would free. It excludes the headers of
   // transaction entries, which stay on the disk. If the topic table is incomplete, it also excludes topics that are
   // missing from the table, because they may still exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
   return {
-    removedBytes: inDefault * fraction + Math.max(0, mayGo - keptBytes),
+    removedBytes: inDefault * fraction + Math.max(0, mayGo - storedBytes),
     keptBytes: keptBytes + inDefault * (1 - fraction),
-    keptBytesMin: keptBytes + sizes.defaultBytesLow * (1 - fraction),
+    keptBytesMin: storedBytes + sizes.defaultBytesLow * (1 - fraction),
   };
 }
 
