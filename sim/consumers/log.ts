@@ -3,6 +3,7 @@ import {
   emptyBatch,
   isEmptiedBatch,
   encodeBatch,
+  encodeReceipt,
   ProglogError,
   stampBatch,
 } from "../../src/base/index.ts";
@@ -36,6 +37,7 @@ export interface LogListener {
 export class CommittedLog {
   readonly topics: Map<string, Topic> = new Map();
   readonly listeners: LogListener[] = [];
+  #lastIndex = 0;
 
   create(name: string, partitionCount: number, settings: TopicState["settings"] = {}): void {
     const id = this.topics.size + 2;
@@ -54,13 +56,17 @@ export class CommittedLog {
 
   /** Returns why the entry is rejected, if it is. Its topics must exist. */
   commit(entry: readonly TargetedBatch[]): ProglogError | undefined {
-    const targets = entry.map(({ to, batch, expectedOffset }) => {
-      return { to: this.partition(to.topic, to.partition), batch: batch.slice(), expectedOffset };
+    const targets = entry.map(({ to, batch, expectedOffset, complete }) => {
+      return { to: this.partition(to.topic, to.partition), batch, expectedOffset, complete };
     });
     if (targets.some(({ to, expectedOffset = to.end }) => expectedOffset !== to.end)) {
       return new ProglogError("OFFSET_MISMATCH", "another offset is next", { notAppended: true });
     }
-    for (const { to, batch } of targets) {
+    const receipt = encodeReceipt({ cluster: "00000000", term: 1, index: ++this.#lastIndex });
+    for (const target of targets) {
+      const { to, complete } = target;
+      const completed = complete?.({ baseOffset: to.end, receipt, appendTimeMs: undefined });
+      const batch = (target.batch = (completed ?? target.batch).slice());
       stampBatch(batch, to.end, 1);
       to.batches.push(batch);
       to.end = batchEndOffset(batch);
