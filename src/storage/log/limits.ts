@@ -416,6 +416,11 @@ export const mergeRoundsMax = 4;
 export const mergeRetryMs = 30_000;
 export const mergeRejectedRetryMs: number = 10 * 60 * 1000;
 /**
+ * How long a merge can keep failing on a lagging replica before it logs a warning. This is shorter than `mergeRetryMs`,
+ * because a requested pass retries without waiting for that.
+ */
+export const mergeBehindWarnMs = 10_000;
+/**
  * How long a merge can be postponed if it needs a large download from a partly expired cold segment. The segment's
  * remaining records are likely to expire soon, so the download would probably be wasted.
  */

@@ -279,7 +279,8 @@ test("a merge that keeps waiting for the removal of emptied records logs a warni
   await log.retention.reclaim.run();
   assert.deepEqual(warnings, [], "a short lag is normal");
 
-  clock.advance(limits.mergeRetryMs);
+  // A requested pass ignores the retry interval, so the warning must not wait for that. The simulator's X5 allows 15 s.
+  clock.advance(14_000);
   await log.retention.reclaim.run();
   assert.match(warnings.splice(0).join(), /^log.rewrite-failed: .*01\.log cannot be merged yet/);
 
