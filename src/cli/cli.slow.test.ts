@@ -32,7 +32,7 @@ describe("the command line", () => {
   });
 
   test("a server ignores the variables of clients", async () => {
-    const env = { PROGLOG_PARTITION: "all" };
+    const env = { PROGLOG_USERNAME: "ada" };
     const { stderr } = await runCli(["agent", "--rpc-port", "x"], { env });
     assert.equal(stderr, 'proglog: --rpc-port: "x" is not a port: 0 to 65535\n');
   });

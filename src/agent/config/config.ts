@@ -45,8 +45,6 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_CONFIG_FILE",
   // The server that client commands connect to.
   "PROGLOG_ADDRESS",
-  // Read by clients of release 0.9.0, which may share an environment with the server.
-  "PROGLOG_PARTITION",
   // The certificates that client commands use.
   "PROGLOG_TLS_CA_FILE",
   "PROGLOG_TLS_CERT_FILE",
