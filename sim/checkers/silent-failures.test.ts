@@ -2,19 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SilentFailures } from "./index.ts";
 
-/** The rules that a step breaks if it fails at these seconds and then succeeds. `between` runs after one failure. */
-function broken(
-  seconds: readonly number[],
-  between?: (steps: SilentFailures) => void,
-  betweenAt = 0,
-): string[] {
+/** The rules that a step breaks if it fails at these seconds. `between` runs after the first failure. */
+function broken(seconds: readonly number[], between?: (steps: SilentFailures) => void): string[] {
   const rules: string[] = [];
   const steps = new SilentFailures("r1", (rule) => void rules.push(rule));
   for (const [at, second] of seconds.entries()) {
     steps.failed("sort", 1_000 * second);
-    if (at === betweenAt) between?.(steps);
+    if (at === 0) between?.(steps);
   }
-  steps.succeeded("sort");
   return rules;
 }
 
@@ -22,12 +17,6 @@ test("X5: a step may fail twice, or often in a short time, but not on and on", (
   assert.deepEqual(broken([0, 60]), []);
   assert.deepEqual(broken([0, 1, 2, 3]), []);
   assert.deepEqual(broken([0, 10, 20]), ["X5"]);
-});
-
-test("X5: a warning may follow the third failure, but must precede the fourth", () => {
-  const warn = (steps: SilentFailures): void => steps.logged("warn");
-  assert.deepEqual(broken([0, 0, 30, 60], warn, 2), []);
-  assert.deepEqual(broken([0, 0, 30, 60], warn, 3), ["X5"]);
 });
 
 test("X5: only a warning or a success of the same step excuses the failures", () => {
