@@ -1,4 +1,4 @@
-/** Loads the subject as a future release, because a rise needs feature levels above the base level. */
+/** Loads the subject as a future release, because a storm needs several feature levels above the base level. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import type * as subject from "./run.ts";
 const LEVELS_FILE = join(ROOT, "src/base/feature-levels.ts");
 const DECLARATION = "export const FEATURE_LEVEL_MAX =";
 /** Each allows one more rise in a storm. */
-const LATER_LEVELS = 6;
+const LATER_LEVELS = 5;
 const NOTHING_PLANTED: Changes = new Map();
 
 const loaders = new WeakMap<Changes, Load>();

@@ -70,6 +70,13 @@ export const transferTimeoutMs = 750;
  * forwarded the transfer command would time out before the leader responds.
  */
 export const transferMsMax = 8_000;
+/** How long job calls wait for the rise to `JOB_TABLE_LEVEL`. A member that is silent for this long counts as offline. */
+export const jobLevelWaitMs = 1_000;
+/**
+ * Below `JOB_TABLE_LEVEL`, the pause before a leader offers the leadership to its predecessor, or again after a failed
+ * attempt. Each attempt holds up all appends.
+ */
+export const jobLevelOfferPauseMs = 2_000;
 /** While no voter can take over, a leadership transfer checks again at this interval. */
 export const transferPauseMs = 100;
 

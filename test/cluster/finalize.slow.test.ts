@@ -71,7 +71,7 @@ test("the command names the releases that it locks out, needs --yes, and can be 
   const confirmed = await finalize(follower, "--yes");
   assert.equal(confirmed.code, 0, confirmed.stderr);
   assert.match(confirmed.stderr, lockedOut);
-  assert.match(confirmed.stdout, /^the upgrade is finalized: the log rose from feature level 7 /);
+  assert.match(confirmed.stdout, /^the upgrade is finalized: the log rose from feature level 8 /);
   assert.equal(leader.replica.levels.current, FEATURE_LEVEL_MAX);
   const call = await heard.told("cluster.control", (fields) => fields["confirm"] === "true");
   assert.equal(
@@ -97,10 +97,10 @@ test("a capped run names the server, and is needed again", async (t) => {
   const cap = /b caps the level with feature-level-max.*\n.*run proglog cluster finalize again/;
   const { stderr } = await finalize(first);
   const status = await runCli(["cluster", "status", "--address", first.rpcAddress]);
-  assert.match(status.stdout, /^a .* 9\.0 +9$/m);
-  assert.match(status.stdout, /^b .* 9\.1 +9 \(holds 8\)$/m);
+  assert.match(status.stdout, /^a .* 9\.0 +10$/m);
+  assert.match(status.stdout, /^b .* 9\.1 +10 \(holds 9\)$/m);
   assert.match(stderr, cap);
-  for (const change of ["rose from feature level 7 to 8", "stays at feature level 8"]) {
+  for (const change of ["rose from feature level 8 to 9", "stays at feature level 9"]) {
     const { code, stdout } = await finalize(first, "--yes");
     assert.equal(code, 0);
     assert.ok(stdout.startsWith(`the log ${change}, and needs release 0.9.0 or later\n`), stdout);
@@ -115,7 +115,7 @@ test("a capped run names the server, and is needed again", async (t) => {
   await until(async () => (await finalize(first)).code === 78, "b responds");
   const result = JSON.parse((await finalize(first, "--yes", "--json")).stdout) as object;
   assert.deepEqual(result, {
-    previous_level: 8,
+    previous_level: 9,
     feature_level: FEATURE_LEVEL_MAX,
     supported_level: FEATURE_LEVEL_MAX,
     oldest_release: NEWEST,

@@ -46,7 +46,7 @@ describe("the chart, rendered", needsHelm, () => {
     };
     assert.match(
       await notes(),
-      /helm rollback works until you finalize.*proglog backup.*proglog cluster finalize --yes/s,
+      /^An upgrade from 0\.9\.0 .*needs a backup.*helm rollback works until the last server.*proglog backup.*proglog cluster finalize --yes/s,
     );
     assert.match(await notes("--set", "config.feature-level-max=9"), /caps the feature level at 9/);
   });

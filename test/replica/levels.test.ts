@@ -53,7 +53,7 @@ test("followers serve a log below the base level, and the first to lead raises i
   for (const { running } of upgraded) {
     assert.deepEqual(
       [running.partitions.default.highWatermark, running.levels.needsFinalize],
-      [2, false],
+      [2, true],
     );
   }
 

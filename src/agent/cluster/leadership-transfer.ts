@@ -18,6 +18,7 @@ export class LeadershipTransfers {
   readonly #replica: Replica;
   readonly #clock: Clock;
   #runningCalls = 0;
+  #offers = 0;
   #idle: Deferred<void> | undefined;
   /** One promise per running transfer attempt, resolved when the attempt ends. */
   readonly #attempts = new Set<Promise<void>>();
@@ -78,6 +79,15 @@ export class LeadershipTransfers {
       this.#count(1);
     }
     return this.#otherLeader;
+  }
+
+  /** Makes one transfer attempt, if one of the voters keeps pace. Successive calls take turns among such voters. */
+  async offerTo(voters: readonly ConfigurationMember[]): Promise<"none" | "failed" | "accepted"> {
+    const ready = voters.filter(({ replicaId }) => this.#next(replicaId, 1) !== undefined);
+    const target = ready[this.#offers++ % ready.length];
+    if (target === undefined) return "none";
+    await this.#attempt(target.replicaId, 1, this.#clock.monotonic() + limits.transferMsMax);
+    return this.#otherLeader === undefined ? "failed" : "accepted";
   }
 
   /**

@@ -1,5 +1,11 @@
 import { hostname } from "node:os";
-import { BASE_LEVEL, DEFAULT_PARTITIONS, FEATURE_LEVEL_MAX, ProglogError } from "#base";
+import {
+  BASE_LEVEL,
+  DEFAULT_PARTITIONS,
+  FEATURE_LEVEL_MAX,
+  JOB_TABLE_LEVEL,
+  ProglogError,
+} from "#base";
 import type { LogLevel } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as raftLimits from "../../cluster/raft/limits.ts";
@@ -562,7 +568,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<level>",
     description:
       "do not let the cluster raise its log above this feature level, not even with proglog cluster " +
-      `finalize; at least ${BASE_LEVEL}`,
+      `finalize; at least ${BASE_LEVEL}, or ${JOB_TABLE_LEVEL} with worker groups, job ids or delayed records`,
     schema: values.featureLevel,
     fallback: () => FEATURE_LEVEL_MAX,
     fallbackText: "the highest level this version supports",

@@ -606,6 +606,8 @@ describe("warnings", () => {
     const config = { ...facts.config, featureLevelMax: 9 };
     assert.equal(said({ featureLevel: 9 }, { config }), "");
     assert.match(said({ featureLevel: 10 }, { config }), /^warning level-above-setting: /);
+    const jobPause = { message: "jobs are paused, but c is away", remedy: "start c" };
+    assert.match(said({}, { jobPause }), /^critical jobs-paused: On the leader a, .* c is away\./);
     observer.count("log_merge_proofs_failed_total");
     assert.match(said(), /^critical merge-proof-failed: a /);
   });

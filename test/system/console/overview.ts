@@ -58,12 +58,12 @@ export function overviewTests(): void {
     await using visitor = await visit(`${server.httpUrl}/console/`);
     const { page } = visitor;
     const card = page.getByRole("region", { name: "Servers" }).first();
-    await card.getByText(/can open the log is 0\.9\.0\.$/).waitFor();
-    // No feature level needs finalizing yet, so change the response.
+    await card.getByText(/can open the log is 0\.10\.0\.$/).waitFor();
+    // A new log needs no finalize, so change the response.
     const status = (await (await fetch(`${server.httpUrl}/v1/status`)).json()) as object;
     const json = { ...status, needs_finalize: true };
     await page.route("**/v1/status", (route) => route.fulfill({ json }));
-    await card.getByText("can open the log is 0.9.0. The upgrade is not finalized").waitFor();
+    await card.getByText("can open the log is 0.10.0. The upgrade is not finalized").waitFor();
     await expectAccessible(page);
   });
 

@@ -76,6 +76,11 @@ export interface ConsumersOptions {
    * default runs `change` without that protection.
    */
   readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
+  /**
+   * The log's rise to `JOB_TABLE_LEVEL`. `raise` resolves once that level is committed. Otherwise it rejects with a
+   * retryable error for the clients, and can be called again. Default: always reached.
+   */
+  readonly level?: { isReached(): boolean; raise(): Promise<void> } | undefined;
   /** Default: no Kafka groups. */
   readonly kafkaGroups?: KafkaGroups | undefined;
   readonly clock: Clock;
