@@ -36,7 +36,8 @@ const MEANINGS: Readonly<Record<ErrorCode, string>> = {
   TOO_MANY_IN_FLIGHT: "The producer has more than five batches in flight.",
   UNAUTHENTICATED: "The client has no valid certificate, password or token.",
   PERMISSION_DENIED: "The ACL denies the call; over HTTP, also a disallowed `Host` or `Origin`.",
-  NOT_LEADER: "There is no leader: an election is running, or there is no majority.",
+  NOT_LEADER:
+    "There is no leader: an election is running, or there is no majority. Job calls also get this code during the [job migration](../upgrades.md#job-migration).",
   UNAVAILABLE:
     "No server is reachable, the connection broke, or the server is shutting down (`details.reason` is `shutting-down`).",
   RESOURCE_EXHAUSTED:

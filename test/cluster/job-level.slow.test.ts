@@ -148,7 +148,9 @@ test("a voter with the previous release gets the leadership, but not right after
 
 test("a failed offer of the leadership is not repeated immediately", async (t) => {
   const { leader } = await upgrading(t, [NEW, OLD]);
-  const offer = t.mock.method(LeadershipTransfers.prototype, "offerTo", async () => "failed");
+  const offer = t.mock.method(LeadershipTransfers.prototype, "offerTo", () =>
+    Promise.resolve("failed"),
+  );
   const nowMs = systemClock.monotonic();
   const clock = t.mock.method(systemClock, "monotonic", () => nowMs);
   for (let left = 3; left > 0; left--) await raise(leader);
