@@ -106,8 +106,9 @@ export function consumerLimitTable(): string {
       ["`concurrency` of a worker", count(baseLimits.workLeasesMax)],
       ["`leaseMs`", `${seconds(baseLimits.leaseMsMin)} to ${seconds(baseLimits.leaseMsMax)}`],
       ["the delay of `postpone`", `${count(baseLimits.laneDelayMsMax / DAY_MS)} days`],
-      ["outputs of one record", count(baseLimits.workOutputsMax)],
-      ["size of these outputs together", bytes(baseLimits.workOutputsBytesMax)],
+      ["outputs of one record, or jobs that its handler adds", count(baseLimits.workOutputsMax)],
+      ["their keys, values and headers together", bytes(baseLimits.workOutputsBytesMax)],
+      ["the same, including ids and framing", bytes(baseLimits.framedOutputsBytesMax)],
       ["keys of a group that are in progress, stuck or postponed", count(groupLanesMax)],
     ],
   );

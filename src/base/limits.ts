@@ -262,11 +262,16 @@ export const ratePerSecondMin = 0.001;
 export const ratePerSecondMax = 1_000_000;
 export const groupConcurrencyMax = 1_000_000;
 /**
- * The maximum number and total size of handler outputs per `Work` call. They must fit into one log entry together with
- * the consumer group's state. As an exception, the outputs of a single result may be as large as their topics allow.
+ * The maximum number of handler outputs per `Work` call, and the total size of their keys, values and headers. As an
+ * exception, the outputs of a single result may be as large as their topics allow.
  */
 export const workOutputsMax = 10_000;
 export const workOutputsBytesMax: number = 1 * MiB;
+/**
+ * The maximum size of one result's outputs with their overhead: framing, ids, delays and the rows of jobs. It applies
+ * to the request and to the log entry. `workOutputsMax` jobs with the longest ids fit, but millions of headers do not.
+ */
+export const framedOutputsBytesMax: number = largeBatchBytesMax;
 /** The maximum size of the records in one response to a worker. A single larger record is allowed. */
 export const workRecordsBytesMax: number = 1536 * KiB;
 /** The longest that a `Work` call may wait for a lease. */

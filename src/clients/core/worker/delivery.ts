@@ -1,5 +1,4 @@
 import {
-  batchLimitOf,
   changeOfOutput,
   checkChange,
   checkNotInternal,
@@ -12,15 +11,18 @@ import {
   type Lease,
   type LeasedRecord,
   limits,
+  outputLimitError,
   PRIORITY_PARTITIONS,
   PRIORITY_WITH_PARTITION,
   type ProducerRecord,
   ProglogError,
   readable,
+  recordBytes,
   type RecordHeader,
   type RecordInput,
   recordSize,
   rejected,
+  tooManyOutputs,
   utf8Length,
   withFields,
   type WorkOutput,
@@ -52,6 +54,16 @@ const TYPED_OPTIONS = { key: true, headers: true, timestampMs: true, ...PRODUCE_
 /** The bytes that the server stores for a delayed output, in addition to its record and its id. */
 const DELAY_BYTES = 200;
 
+interface OutputSizes {
+  /** The size of the keys, values and headers. */
+  readonly bytes: number;
+  /** An upper bound for the size in a `Work` call. */
+  readonly framedBytes: number;
+  readonly headers: number;
+}
+
+const NO_SIZES: OutputSizes = { bytes: 0, framedBytes: 0, headers: 0 };
+
 /** The client replaces the priority with a partition when it sends the output. */
 export type PrioritizedOutput = WorkOutput & PriorityOptions;
 
@@ -69,8 +81,7 @@ export class Handling {
   span: HandlerSpan | undefined;
   verdict: Verdict | undefined;
   outputs: PrioritizedOutput[] | undefined;
-  /** An upper bound for the size of the outputs in a `Work` call. */
-  outputsBytes = 0;
+  outputSizes: OutputSizes = NO_SIZES;
   /** Each resolves once an asynchronous codec has filled in the value of an output. */
   encodings: Promise<void>[] | undefined;
   hasReturned = false;
@@ -105,33 +116,21 @@ export class Handling {
     return this.#controller?.signal.aborted === true;
   }
 
-  sizeOf({ topic, record, delay }: WorkOutput): number {
-    const framing = (this.ports.framingBytes ?? 0) * (1 + (record.headers?.length ?? 0));
-    const delayBytes = delay === undefined ? 0 : DELAY_BYTES + utf8Length(JSON.stringify(delay));
-    return recordSize(record) + topic.length + framing + delayBytes;
-  }
-
   /** Adds an output, or replaces the one at the position `at`. */
   putOutput(output: PrioritizedOutput, at: number = this.outputs?.length ?? 0): void {
     if (output.delay !== undefined) checkChange(changeOfOutput(output, output.delay));
-    const { recordBytesMax = limits.recordBytesMax } = this.ports;
-    const bytesMax =
-      recordBytesMax > limits.recordBytesMax
-        ? batchLimitOf(recordBytesMax)
-        : limits.workOutputsBytesMax;
     const outputs = (this.outputs ??= []);
     const replaced = outputs[at];
-    const count = Math.max(outputs.length, at + 1);
-    const bytes = this.outputsBytes + this.sizeOf(output) - (replaced ? this.sizeOf(replaced) : 0);
-    if (count > limits.workOutputsMax || bytes > bytesMax) {
-      throw new ProglogError(
-        "BATCH_TOO_LARGE",
-        `one record can have at most ${limits.workOutputsMax} outputs and ${bytesMax} output bytes, but this one has ${count} ${count === 1 ? "output" : "outputs"} and ${bytes} bytes: use a producer to append more`,
-        { notAppended: true },
-      );
-    }
+    const others = replaced ? this.#plus(this.outputSizes, replaced, -1) : this.outputSizes;
+    const sizes = this.#plus(others, output);
+    const excess = this.#excessOf(
+      Math.max(outputs.length, at + 1),
+      sizes,
+      this.ports.recordBytesMax,
+    );
+    if (excess !== undefined) throw excess;
     outputs[at] = output;
-    this.outputsBytes = bytes;
+    this.outputSizes = sizes;
   }
 
   /** Adds trace headers to the outputs, unless that would make them too large for a `Work` call. */
@@ -145,10 +144,32 @@ export class Handling {
       partition,
       record: span.carriedBy(record),
     }));
-    const bytes = traced.reduce((sum, output) => sum + this.sizeOf(output), 0);
-    if (bytes > limits.workOutputsBytesMax) return;
+    const sizes = traced.reduce((sum, output) => this.#plus(sum, output), NO_SIZES);
+    if (this.#excessOf(traced.length, sizes) !== undefined) return;
     this.outputs = traced;
-    this.outputsBytes = bytes;
+    this.outputSizes = sizes;
+  }
+
+  #plus(sizes: OutputSizes, { topic, record, delay }: WorkOutput, sign = 1): OutputSizes {
+    const headers = record.headers?.length ?? 0;
+    const framing = (this.ports.framingBytes ?? 0) * (1 + headers);
+    const delayBytes = delay === undefined ? 0 : DELAY_BYTES + utf8Length(JSON.stringify(delay));
+    const framedBytes = recordSize(record) + topic.length + framing + delayBytes;
+    return {
+      bytes: sizes.bytes + sign * recordBytes(record),
+      framedBytes: sizes.framedBytes + sign * framedBytes,
+      headers: sizes.headers + sign * headers,
+    };
+  }
+
+  #excessOf(
+    count: number,
+    { bytes, framedBytes, headers }: OutputSizes,
+    recordLimit?: number,
+  ): ProglogError | undefined {
+    const { outputHeadersMax = Infinity } = this.ports;
+    if (headers > outputHeadersMax) return tooManyOutputs(headers, outputHeadersMax, "headers");
+    return outputLimitError({ count, bytes, framedBytes }, recordLimit);
   }
 
   abort(reason: ProglogError): void {

@@ -523,7 +523,7 @@ export class Worker {
    * or marked as failed. In those cases the lease ends with that outcome.
    */
   #settle(held: HeldLease, handling: Handling): void {
-    const { record, verdict, outputs, outputsBytes } = handling;
+    const { record, verdict, outputs, outputSizes } = handling;
     if (verdict?.outcome === "reject") {
       const { reason } = verdict;
       const error = describeError(reason);
@@ -545,7 +545,7 @@ export class Worker {
         held.reported = held.next;
         const { lease } = held.lease;
         const result = { lease, offset, outcome: "done", outputs } as const;
-        this.#exchange.add(result, outputsBytes, this.#retries?.limitsOf(record));
+        this.#exchange.add(result, outputSizes.framedBytes, this.#retries?.limitsOf(record));
         this.#retries?.queued(result, record, undefined);
         this.#problems.checkOutputs(this.#options.topic, record, outputs);
       }

@@ -224,6 +224,17 @@ test("an output that cannot be appended fails only its record", () =>
     assert.deepEqual(rig.counts, { failed: 6, done: 1 });
   }));
 
+test("outputs whose framing exceeds the largest entry fail only their record", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    const headers = Array.from({ length: 1_000 }, () => ({ key: "", value: null }));
+    const output = { topic: "orders", record: { value: null, headers } };
+    const outputs = Array.from({ length: 1_700 }, () => output);
+    const done = resultOf(await rig.leaseOne(), "done", { outputs });
+    assert.deepEqual(await rig.report(done), ["BATCH_TOO_LARGE"]);
+    assert.deepEqual(rig.counts, { failed: 1 });
+  }));
+
 test("a failed append reaches the worker, loses nothing, and is not repeated by itself", (t) =>
   withRig(async (rig) => {
     await rig.produce(["a", "b"]);

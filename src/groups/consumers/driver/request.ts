@@ -3,11 +3,12 @@ import {
   checkTopicName,
   CONSUMER_ORDERS,
   isInternalName,
+  outputLimitError,
   recordBytes,
   rejected,
   withFields,
 } from "#base";
-import type { WorkOutput, WorkRequest, WorkResult, WorkSettings } from "#base";
+import type { ProglogError, WorkOutput, WorkRequest, WorkResult, WorkSettings } from "#base";
 import { fieldsOf, unmetRuleOf } from "#api/methods";
 import type { Plain } from "#api/methods";
 import type { Poll } from "#groups/consumers/core";
@@ -69,13 +70,6 @@ export function pollOf(request: WorkRequest): Poll {
     delayMsMax,
     policy: settings.attempts === undefined ? delays : { attempts, ...delays },
   });
-}
-
-/** Whether these output records exceed the count or size that one worker call may contain. */
-export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
-  return (
-    outputs.length > baseLimits.workOutputsMax || bytesOf(outputs) > baseLimits.workOutputsBytesMax
-  );
 }
 
 export function checkOrder(order: string | undefined): void {
@@ -161,7 +155,7 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
   let count = 0;
   let bytes = 0;
   for (const { outputs } of results) {
-    if (outputs === undefined || exceedsCall(outputs)) continue;
+    if (outputs === undefined || outputsError(outputs) !== undefined) continue;
     count += outputs.length;
     bytes += bytesOf(outputs);
   }
@@ -169,6 +163,14 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
   throw rejected(
     `the call contains ${count} outputs totalling ${bytes} bytes; at most ${baseLimits.workOutputsMax} outputs and ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
   );
+}
+
+/** Returns the error for one result's outputs, if they exceed the limits. `recordLimit` is that of their topics. */
+export function outputsError(
+  outputs: readonly WorkOutput[],
+  recordLimit?: number,
+): ProglogError | undefined {
+  return outputLimitError({ count: outputs.length, bytes: bytesOf(outputs) }, recordLimit);
 }
 
 function bytesOf(outputs: readonly WorkOutput[]): number {
