@@ -118,6 +118,70 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
       }
     });
 
+    for (const delayMs of [0, HOUR_MS]) {
+      test(`the result of add means its own job, as JSON too, with a delay of ${delayMs} ms`, async (t) => {
+        const queue = await open();
+        const options = { id: "ada", priority: "low", delayMs } as const;
+        const stored = <T>(result: T): T => JSON.parse(JSON.stringify(result)) as T;
+        const dead = await queue.add("dead", options);
+        const duplicate = stored(await queue.add("duplicate", options));
+        assert.equal(await queue.retry(stored(dead)), delayMs > 0);
+        const worker = work(t, queue, (job) => job.reject());
+        assert.equal((await queue.wait(stored(dead))).state, "dead");
+        await worker.close();
+        const [cancelled = dead] = stored(await queue.addAll([{ data: "gone", ...options }]));
+        assert.equal(await queue.cancel(cancelled), true);
+        await queue.add("newest", options);
+        await disturb();
+
+        for (const job of [
+          dead,
+          stored(dead),
+          duplicate,
+          { id: "ada", reference: dead.reference },
+        ]) {
+          assert.equal((await queue.get(job))?.data, "dead");
+          assert.equal((await queue.wait(job)).state, "dead");
+          assert.equal(await queue.reschedule(job, { delayMs: 0 }), false);
+        }
+        assert.equal((await queue.wait(cancelled)).state, "cancelled");
+        assert.deepEqual(
+          [await queue.cancel(cancelled), await queue.retry(cancelled)],
+          [false, false],
+        );
+        assert.equal(await queue.retry(stored(dead)), true);
+        assert.equal(await queue.cancel(stored(dead)), true);
+        assert.deepEqual(await queue.counts(), {
+          ...NONE,
+          [delayMs > 0 ? "delayed" : "waiting"]: 1,
+        });
+        assert.equal((await queue.get({ id: "ada", reference: "order 7" }))?.data, "newest");
+        await assert.rejects(queue.get({ id: "ada", reference: `${dead.reference} ` }), {
+          code: "INVALID_ARGUMENT",
+          message: /"reference" must be the unchanged string/,
+        });
+      });
+
+      test(`that result means no job of another or a recreated queue, with a delay of ${delayMs} ms`, async () => {
+        const other = await open();
+        await other.add("other", { delayMs });
+        const { name } = await open();
+        const old = await (await client.queue(name)).add("old", { id: "ada", delayMs });
+        assert.deepEqual([await other.get(old), await other.cancel(old)], [undefined, false]);
+        await client.deleteTopic(name);
+        const queue = await client.queue(name);
+        await queue.add("new", { id: "ada", delayMs });
+        const found = [await queue.wait(old), await queue.get(old)];
+        for (const job of found) assert.deepEqual(job, { id: "ada", state: "unknown" });
+        for (const job of [old, ...found]) {
+          assert.deepEqual(
+            [await queue.retry(job ?? ""), await queue.cancel(job ?? "")],
+            [false, false],
+          );
+        }
+      });
+    }
+
     test("addAll keeps the order, and counts the atomic batches before a failure", async (t) => {
       const queue = await open();
       const jobs = Array.from({ length: 2_100 }, (_, at) => ({

@@ -18,6 +18,7 @@ import { delayOf } from "../schedule.ts";
 import { isTemporary } from "../temporary-failure.ts";
 import { outputCodecs } from "../worker/output-codecs.ts";
 import { HandledJob } from "./active-job.ts";
+import { addedJob, referenceOfAdded } from "./added-job.ts";
 import { givenId, idOf, referenceOfId } from "./job-ids.ts";
 import { checkHasData, checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
 import { fieldsOf, JOB_OPTIONS, type JobFields, type NewChange, submitJobs } from "./new-jobs.ts";
@@ -114,7 +115,7 @@ export class Queue<Input = unknown, Output = Input> {
     const value = queue.codec.encode(data);
     const change = this.#changeOf(ArrayBuffer.isView(value) ? value : await value, fields);
     const [result] = await submitJobs(queue, [change], options.signal);
-    return addedJob(fields.jobId, result as ScheduleResult);
+    return addedJob(this.name, fields.jobId, result as ScheduleResult);
   }
 
   /**
@@ -141,7 +142,7 @@ export class Queue<Input = unknown, Output = Input> {
     const flush = async (): Promise<void> => {
       const results = await submitJobs(queue, changes, options.signal);
       for (const [at, { change }] of changes.entries()) {
-        added.push(addedJob(change.jobId ?? "", results[at] as ScheduleResult));
+        added.push(addedJob(this.name, change.jobId ?? "", results[at] as ScheduleResult));
       }
       changes = [];
       bytes = 0;
@@ -236,7 +237,7 @@ export class Queue<Input = unknown, Output = Input> {
     const ended = await queue.ports.jobs.wait(queue, this.group, reference, { timeoutMs, signal });
     const isNamed = (ended.offset ?? ended.receipt) !== undefined;
     if (!isNamed) return this.#jobOf(ended, id, reference);
-    const { record, priority, addedAt } = await this.#details(ended, signal);
+    const { record, priority, addedAt } = await this.#details(pinned(reference, ended), signal);
     // Keep the state in which the job has ended, even if it was redriven since.
     return this.#jobOf({ record, priority, addedAt, ...ended } as JobDetails, id, reference);
   }
@@ -441,7 +442,8 @@ export class Queue<Input = unknown, Output = Input> {
 
   #exactly(job: object): JobReference | undefined {
     const known = returnedJobs.get(job);
-    return known?.topic === this.name ? known.reference : HandledJob.positionOf(job, this.name);
+    if (known?.topic === this.name) return known.reference;
+    return HandledJob.positionOf(job, this.name) ?? referenceOfAdded(this.name, job);
   }
 
   #changeOf(value: Uint8Array, fields: JobFields): NewChange {
@@ -459,7 +461,7 @@ export class Queue<Input = unknown, Output = Input> {
 
   /** `id` and `asked` stand in if the server cannot name the job. */
   async #jobOf(found: JobDetails, id: string, asked: JobReference): Promise<QueueJob<Output>> {
-    const { record, jobId, partition, offset, receipt } = found;
+    const { record, jobId } = found;
     const { priority, attempts, progress, error, nextAttemptAt, addedAt } = found;
     const job: QueueJob<Output> = defined({
       id: jobId === undefined ? id : idOf(found),
@@ -473,8 +475,7 @@ export class Queue<Input = unknown, Output = Input> {
       nextAttemptAt,
       addedAt,
     });
-    const exact = (offset ?? receipt) === undefined ? asked : { partition, offset, receipt };
-    returnedJobs.set(job, { topic: this.name, reference: exact });
+    returnedJobs.set(job, { topic: this.name, reference: pinned(asked, found) });
     return job;
   }
 
@@ -524,8 +525,14 @@ export class Queue<Input = unknown, Output = Input> {
   }
 }
 
-function addedJob(id: string, { duplicate, heldBy }: ScheduleResult): AddedJob {
-  return heldBy ? { id, duplicate, heldBy } : { id, duplicate };
+/** Refers to the job that was found. A report omits the receipt of a position, which detects a reused offset. */
+function pinned(asked: JobReference, { partition, offset, receipt }: JobReference): JobReference {
+  if ((offset ?? receipt) === undefined) return asked;
+  return {
+    partition,
+    offset,
+    receipt: asked.offset === offset ? (receipt ?? asked.receipt) : receipt,
+  };
 }
 
 /** Removes the fields that are undefined. */

@@ -95,12 +95,18 @@ export interface NewJob<Data> extends AddOptions, WithoutBullMq<"name" | "opts">
   readonly data: Data;
 }
 
+/**
+ * The result of `add`. Passed to a call, it means exactly that job, even after its id is reused. It can be stored as
+ * JSON. For a duplicate, it means the job that had the id.
+ */
 export interface AddedJob {
   readonly id: string;
   /** True if nothing was added, because an unfinished job has this id. */
   readonly duplicate: boolean;
   /** For a duplicate in a topic with several groups: one that has not finished the job, if another one has. */
   readonly heldBy?: string;
+  /** Identifies the job. It is included in JSON, but is not enumerable, so copy it explicitly: `{ id, reference }`. */
+  readonly reference?: string;
 }
 
 /**
@@ -133,8 +139,12 @@ export interface QueueJob<Data> {
   readonly addedAt?: Date;
 }
 
-/** An id, which means its newest job, or a job from `get`, `list`, `wait` or a handler, which means exactly that one. */
-export type QueueJobReference = string | { readonly id: string };
+/**
+ * An id, which means its newest job, or a job from `add`, `get`, `list`, `wait` or a handler, which means exactly that
+ * one.
+ */
+export type QueueJobReference =
+  string | { readonly id: string; readonly reference?: string | null | undefined };
 
 export interface QueueListOptions extends SignalOptions {
   readonly state: Exclude<QueueJobState, "cancelled" | "unknown">;
