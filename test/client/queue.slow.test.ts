@@ -468,7 +468,8 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
         [await queue.unschedule("hourly"), await queue.unschedule("hourly")],
         [true, false],
       );
-      assert.equal(await idsIn(queue, "waiting"), "proglog:0:0");
+      const id = await idsIn(queue, "waiting");
+      assert.match(id, /^proglog:0:0:\w+$/);
 
       await client
         .topic(queue.name, { partition: "all" })
@@ -480,11 +481,34 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
 
       const ids: string[] = [];
       work(t, queue, (job) => ids.push(job.id) === 1 && job.reject());
-      assert.equal((await queue.wait("proglog:0:0")).state, "dead");
-      assert.equal(await queue.retry("proglog:0:0"), true);
-      assert.equal((await queue.wait("proglog:0:0")).data, data);
-      assert.deepEqual(ids, ["proglog:0:0", "proglog:0:0"]);
-      assert.equal(await stateOf(queue, "proglog:0:0"), "finished");
+      assert.equal((await queue.wait(id)).state, "dead");
+      assert.equal(await idsIn(queue, "dead"), id);
+      assert.equal(await queue.retry(id), true);
+      assert.equal((await queue.wait(id)).data, data);
+      assert.deepEqual(ids, [id, id]);
+      assert.equal(await idsIn(queue, "finished"), id);
+      for (const each of [id, "proglog:0:0"]) assert.equal(await stateOf(queue, each), "finished");
+    });
+
+    test("a scheduled job's id means no job of another or a recreated queue", async () => {
+      const both = [await open(), await open()] as const;
+      const nextIds = async (...scheduled: Queue<string>[]): Promise<string[]> => {
+        for (const queue of scheduled) await queue.schedule("hourly", "", { cron: "0 * * * *" });
+        await server.advance(HOUR_MS);
+        for (const queue of scheduled) await queue.unschedule("hourly");
+        return Promise.all(scheduled.map((queue) => idsIn(queue, "waiting")));
+      };
+      const foreign = await nextIds(...both);
+      await client.deleteTopic(both[0].name);
+      const queue = await client.queue<string>(both[0].name);
+      const [own = ""] = await nextIds(queue);
+      assert.equal(new Set([own, ...foreign]).size, 3);
+      for (const id of foreign) {
+        assert.equal(await queue.get(id), undefined);
+        assert.deepEqual([await queue.cancel(id), await queue.retry(id)], [false, false]);
+        assert.deepEqual(await queue.wait(id), { id, state: "unknown" });
+      }
+      assert.equal(await queue.cancel(own), true);
     });
 
     test("jobs that are added, handled and awaited together each finish once", async (t) => {

@@ -21,7 +21,7 @@ export class HandledJob<Data> implements ActiveJob<Data> {
 
   constructor(queue: QueueContext, record: Delivery, data: Data) {
     const { partition, offset } = positionOf(queue, record);
-    this.id = idOf({ jobId: record.jobId, partition, offset });
+    this.id = idOf(queue.topic, { jobId: record.jobId, partition, offset }, record.timestampMs);
     this.data = data;
     this.key = record.key === null ? undefined : record.keyText();
     this.priority = partition === 0 || !queue.hasPriorities ? "normal" : priorityAt(partition);

@@ -1,18 +1,44 @@
 /** Gives every job one id, and converts ids and jobs to the references that the job calls take. */
-import { below, describeValue, limits, rejected, systemRandom, utf8Length } from "#base";
+import { below, describeValue, hashBytes, limits, rejected, systemRandom, utf8Length } from "#base";
 import type { JobPosition, JobReference } from "../jobs/job-types.ts";
 import { jobIdOf } from "../jobs/references.ts";
 import type { QueueJobReference } from "./types.ts";
 
-/** Begins the id of a job without a `jobId`. The rest is its position, or the receipt of a job that is delayed. */
+/**
+ * Begins the id of a job without a `jobId`. The rest is the receipt of a job that is delayed, or its position and a
+ * *stamp*. The stamp is a hash of the topic's name and the record's timestamp, which a dead letter keeps. It tells apart
+ * the jobs at one position in different queues, and those before and after a recreation or a restore.
+ */
 const DERIVED = "proglog:";
-const POSITION = /^(\d{1,4}):(\d{1,15})$/;
+const POSITION = /^(\d{1,4}):(\d{1,15})(:[\da-z]{1,11})?$/;
 const RECEIPT = /^[\da-f]{32}\.[\da-f]{1,12}(\.|$)/;
 
-export function idOf(job: Partial<JobPosition> & { readonly jobId?: string | undefined }): string {
+const encoder = new TextEncoder();
+
+/** Applications use these ids as idempotency keys, so a job's id must not change between releases. */
+export function idOf(
+  topic: string,
+  job: Partial<JobPosition> & { readonly jobId?: string | undefined },
+  timestampMs = 0,
+): string {
   const { jobId, partition, offset, receipt = "" } = job;
   if (jobId !== undefined && !jobId.startsWith(DERIVED)) return jobId;
-  return offset === undefined ? DERIVED + receipt : `${DERIVED}${partition ?? 0}:${offset}`;
+  if (offset === undefined) return DERIVED + receipt;
+  return `${DERIVED}${partition ?? 0}:${offset}${stampOf(topic, timestampMs)}`;
+}
+
+function stampOf(topic: string, timestampMs: number): string {
+  const bytes = encoder.encode(`${topic} ${timestampMs}`);
+  return `:${hashBytes(bytes, 0, bytes.length).toString(36)}`;
+}
+
+export function hasStamp(id: string): boolean {
+  return id.startsWith(DERIVED) && POSITION.exec(id.slice(DERIVED.length))?.[3] !== undefined;
+}
+
+/** Whether an id with a stamp can belong to a record of the topic. Without a timestamp, that cannot be ruled out. */
+export function matchesStamp(id: string, topic: string, timestampMs = 0): boolean {
+  return timestampMs <= 0 || id.endsWith(stampOf(topic, timestampMs));
 }
 
 /** Validates the `id` option, or generates an id. */

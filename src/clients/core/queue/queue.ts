@@ -19,7 +19,7 @@ import { isTemporary } from "../temporary-failure.ts";
 import { outputCodecs } from "../worker/output-codecs.ts";
 import { HandledJob } from "./active-job.ts";
 import { addedJob, referenceOfAdded } from "./added-job.ts";
-import { givenId, idOf, referenceOfId } from "./job-ids.ts";
+import { givenId, hasStamp, idOf, matchesStamp, referenceOfId } from "./job-ids.ts";
 import { checkHasData, checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
 import { fieldsOf, JOB_OPTIONS, type JobFields, type NewChange, submitJobs } from "./new-jobs.ts";
 import { contexts, type QueueContext } from "./ports.ts";
@@ -214,7 +214,7 @@ export class Queue<Input = unknown, Output = Input> {
     options: SignalOptions = {},
   ): Promise<QueueJob<Output> | undefined> {
     this.#check("get()", options);
-    const { id, reference, isExact } = this.#named(job);
+    const { id, reference, isExact } = await this.#verified(job, options.signal);
     if (reference === undefined) return undefined;
     const found = await this.#details(reference, options.signal);
     const isRemembered = reference.jobId !== undefined && found.offset !== undefined;
@@ -231,7 +231,7 @@ export class Queue<Input = unknown, Output = Input> {
   async wait(job: QueueJobReference, options: WaitForJobOptions = {}): Promise<QueueJob<Output>> {
     const queue = this.#queue;
     this.#check("wait()", options, { timeoutMs: true, ...SIGNAL });
-    const { id, reference } = this.#named(job);
+    const { id, reference } = await this.#verified(job, options.signal);
     if (reference === undefined) return { id, state: "unknown" };
     const { timeoutMs, signal } = options;
     const ended = await queue.ports.jobs.wait(queue, this.group, reference, { timeoutMs, signal });
@@ -269,8 +269,8 @@ export class Queue<Input = unknown, Output = Input> {
   async cancel(job: QueueJobReference, options: SignalOptions = {}): Promise<boolean> {
     const queue = this.#queue;
     this.#check("cancel()", options);
-    const { reference } = this.#named(job);
     const { signal } = options;
+    const { reference } = await this.#verified(job, signal);
     if (reference === undefined) return false;
     if (await this.#change("CancelJob", reference, signal)) return true;
     const found = await queue.ports.jobs.state(queue, this.group, reference, signal);
@@ -287,8 +287,8 @@ export class Queue<Input = unknown, Output = Input> {
   async retry(job: QueueJobReference, options: SignalOptions = {}): Promise<boolean> {
     const queue = this.#queue;
     this.#check("retry()", options);
-    const { reference } = this.#named(job);
     const { signal } = options;
+    const { reference } = await this.#verified(job, signal);
     if (reference === undefined) return false;
     const release = (): Promise<boolean> =>
       this.#pending.reschedule(reference, { delayMs: 0, signal });
@@ -421,7 +421,7 @@ export class Queue<Input = unknown, Output = Input> {
         ? ({ state: "waiting", only: state === "waiting" ? "queued" : state } as const)
         : { state };
     for await (const job of this.#queue.ports.jobs.list(this.name, this.group, query, signal)) {
-      yield await this.#jobOf(job, idOf(job), job);
+      yield await this.#jobOf(job, idOf(this.name, job, job.record.timestampMs), job);
     }
   }
 
@@ -438,6 +438,17 @@ export class Queue<Input = unknown, Output = Input> {
       reference: exact ?? referenceOfId(id, partitionsMax),
       isExact: exact !== undefined,
     };
+  }
+
+  /** Like `#named`, but an id with a stamp means no job if another record has taken its position. */
+  async #verified(job: QueueJobReference, signal: AbortSignal | undefined): Promise<NamedJob> {
+    const named = this.#named(job);
+    const { id, reference, isExact } = named;
+    if (reference === undefined || isExact || !hasStamp(id)) return named;
+    const { record } = await this.#details(reference, signal);
+    return matchesStamp(id, this.name, record?.timestampMs)
+      ? named
+      : { ...named, reference: undefined };
   }
 
   #exactly(job: object): JobReference | undefined {
@@ -464,7 +475,7 @@ export class Queue<Input = unknown, Output = Input> {
     const { record, jobId } = found;
     const { priority, attempts, progress, error, nextAttemptAt, addedAt } = found;
     const job: QueueJob<Output> = defined({
-      id: jobId === undefined ? id : idOf(found),
+      id: jobId === undefined ? id : idOf(this.name, found, record?.timestampMs),
       state: isDelayedJob(found) ? "delayed" : found.state,
       data: await this.#dataOf(record?.value),
       priority,
