@@ -5,6 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   CONSUMERS_TOPIC,
   GROUPS_TOPIC,
+  HELD_TOPIC,
   internalContentOf,
   isInternalTopic,
   limits,
@@ -12,6 +13,7 @@ import {
   rejected,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
+  WORKER_TOPICS,
 } from "#base";
 import type { GroupKind } from "#base";
 import type { Replica } from "#cluster/replica";
@@ -29,6 +31,7 @@ interface Parts {
 const STORED_GROUPS: ReadonlyMap<string, GroupKind> = new Map([
   [GROUPS_TOPIC, "kafka"],
   [CONSUMERS_TOPIC, "consumer"],
+  [HELD_TOPIC, "consumer"],
 ]);
 
 export function deleteTopicMethod(parts: Parts): SomeHandlers {
@@ -115,14 +118,14 @@ async function isIntact(
       // `ListGroups` reads two internal topics, and reports damage differently for each. It throws if the Kafka group
       // state is unreadable, but returns a `problem` if the state of proglog's own consumers is unreadable.
       const { problem } = await methods.handlerOf("ListGroups")({ limit: 1 }, undefined, signal);
-      return name !== CONSUMERS_TOPIC || problem === undefined;
+      return !WORKER_TOPICS.includes(name) || problem === undefined;
     }
     return true;
   } catch (error) {
     if (!isDamage(error)) throw error;
     // `ListDelayed` and `ListGroups` each read two internal topics, one of which is the consumer state topic. So check
     // which topic the error is about. If the damage is in the other topic, the topic `name` counts as intact.
-    const isConsumerStateDamaged = error.details["topic"] === CONSUMERS_TOPIC;
-    return name === CONSUMERS_TOPIC ? !isConsumerStateDamaged : isConsumerStateDamaged;
+    const isConsumerStateDamaged = WORKER_TOPICS.includes(error.details["topic"] ?? "");
+    return WORKER_TOPICS.includes(name) ? !isConsumerStateDamaged : isConsumerStateDamaged;
   }
 }

@@ -1,7 +1,7 @@
 /** Decides which forwarded commands depend on the leader to apply the lines that deny `administer` for a topic. */
 import { METHODS } from "#api/methods";
 import type { LeaderMethodName } from "#api/methods";
-import { CONSUMERS_TOPIC, deadTopicOf, GROUPS_TOPIC, SCHEMAS_TOPIC } from "#base";
+import { deadTopicOf, GROUPS_TOPIC, SCHEMAS_TOPIC, WORKER_TOPICS } from "#base";
 import { OPERATIONS } from "#server/service";
 import type { CallAccess } from "#server/service";
 import { partitionOf } from "./request-fields.ts";
@@ -12,7 +12,7 @@ type Request = CommonFields & { readonly group?: string; readonly to?: unknown }
 /** Whether the command changes groups, all schemas or a transaction, whose topics only the leader knows. */
 export function changesUnnamedTopics(name: LeaderMethodName, request: Request): boolean {
   if (name === "DeleteTopic") {
-    return [GROUPS_TOPIC, CONSUMERS_TOPIC, SCHEMAS_TOPIC].includes(request.name ?? "");
+    return [GROUPS_TOPIC, ...WORKER_TOPICS, SCHEMAS_TOPIC].includes(request.name ?? "");
   }
   return name === "AbortTransaction" || (METHODS[name].scope === "groups" && METHODS[name].changes);
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { CONSUMERS_TOPIC, silentObserver } from "#base";
+import { silentObserver, WORKER_TOPICS } from "#base";
 import type { WorkRequest, WorkResponse } from "#base";
 import type { PeerHandler, PeerIdentity } from "#cluster/transport";
 import * as limits from "../limits.ts";
@@ -24,7 +24,7 @@ const POLL: WorkRequest = {
 };
 const ALICE = { subject: "alice" };
 
-function setUp({ hasUsersTopic = false } = {}) {
+function setUp({ usersTopic = "" } = {}) {
   const clock = new ManualClock();
   const handlers = new Map<string, PeerHandler>();
   const listeners = new Set<() => void>();
@@ -57,7 +57,7 @@ function setUp({ hasUsersTopic = false } = {}) {
       },
       topics: {
         named: (name: string) =>
-          name !== CONSUMERS_TOPIC || hasUsersTopic
+          !WORKER_TOPICS.includes(name) || name === usersTopic
             ? { id: 1, partitionCount: 1, settings: {} }
             : undefined,
         partition: () => ({
@@ -160,8 +160,10 @@ test("few calls are at the leader at a time, and a long answer arrives in pieces
 });
 
 test("consumers are rejected while a user has their topic", async () => {
-  await assert.rejects(setUp({ hasUsersTopic: true }).follower.work(POLL, ALICE), {
-    code: "TOPIC_EXISTS",
-    message: /copy its records to another topic/,
-  });
+  for (const usersTopic of ["__proglog_consumers", "__proglog_held"]) {
+    await assert.rejects(setUp({ usersTopic }).follower.work(POLL, ALICE), {
+      code: "TOPIC_EXISTS",
+      message: new RegExp(`${usersTopic}.*copy its records to another topic`),
+    });
+  }
 });

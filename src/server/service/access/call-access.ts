@@ -1,7 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   assert,
-  CONSUMERS_TOPIC,
   DEFAULT_TOPIC,
   internalContentOf,
   isDerivedName,
@@ -9,6 +8,7 @@ import {
   ProglogError,
   QUOTAS_TOPIC,
   sourceIdOfDelayed,
+  WORKER_TOPICS,
   withFields,
   withoutHint,
 } from "#base";
@@ -480,7 +480,7 @@ export class CallAccess {
   #rejectionOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;
     // The state of worker groups includes the errors of their handlers, which can quote the records of any topic.
-    const isForOperators = topic !== CONSUMERS_TOPIC;
+    const isForOperators = !WORKER_TOPICS.includes(topic);
     if (isForOperators && this.#has(operators)) return undefined;
     // A wildcard can pass `isAllowedByName`, but only operators may see the quotas of other users.
     if (topic === QUOTAS_TOPIC) {
