@@ -1,4 +1,4 @@
-import { CONSUMERS_TOPIC, ProglogError, silentObserver } from "../../src/base/index.ts";
+import { ProglogError, silentObserver } from "../../src/base/index.ts";
 import { Consumers } from "../../src/groups/consumers/driver/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
 import {
@@ -63,8 +63,8 @@ export class Server implements Companion {
     });
     const consumers = new Consumers({
       topics,
-      deleteBefore: (offset) =>
-        replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      deleteBefore: (offset, topic) =>
+        replica.retention.removeBefore({ topic, partition: 0 }, offset),
       changeTopic: (change) => replica.appends.changeTopic({ ...change, isOfServer: true }),
       mayProduce: () => true,
       onLeaderChange: (listener) => replica.onChange(listener),

@@ -65,7 +65,7 @@ export class Server {
     const topics = this.#topicsPort();
     this.consumers = new Consumers({
       topics,
-      deleteBefore: (offset) => this.#deleteBefore(offset),
+      deleteBefore: (offset, topic) => this.#deleteBefore(offset, topic),
       changeTopic: (change) => this.#createTopic(change),
       mayProduce: () => true,
       onLeaderChange: onChange,
@@ -291,9 +291,9 @@ export class Server {
     });
   }
 
-  #deleteBefore(offset: number): Promise<void> {
+  #deleteBefore(offset: number, topic: string): Promise<void> {
     const { log } = this.#stage;
-    return this.#barrier().then(() => log.removeBefore(log.partition(CONSUMERS_TOPIC), offset));
+    return this.#barrier().then(() => log.removeBefore(log.partition(topic), offset));
   }
 
   /** Never calls back on a former leader. */

@@ -53,8 +53,8 @@ export function serve(
     );
   const storedIn = (topic: string) => ({
     topics,
-    deleteBefore: (offset: number) =>
-      replica.retention.removeBefore({ topic, partition: 0 }, offset),
+    deleteBefore: (offset: number, name = topic) =>
+      replica.retention.removeBefore({ topic: name, partition: 0 }, offset),
     onLeaderChange: (listener: () => void) => replica.onChange(listener),
     clock,
     observer: silentObserver,

@@ -54,8 +54,8 @@ export interface KafkaGroups {
 
 export interface ConsumersOptions {
   readonly topics: Topics;
-  /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
-  readonly deleteBefore: (offset: number) => Promise<unknown>;
+  /** Deletes the records below an offset in partition 0 of a topic. */
+  readonly deleteBefore: (offset: number, topic: string) => Promise<unknown>;
   /** Changes a dead-letter topic or an internal topic. Resolves when the change is committed. */
   readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
   /** Whether the ACL lets a subject produce to a topic. */

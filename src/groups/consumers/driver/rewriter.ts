@@ -1,4 +1,4 @@
-import { Deferred, detach } from "#base";
+import { CONSUMERS_TOPIC, Deferred, detach } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -63,7 +63,7 @@ export class StateRewriter {
     if (running?.isWritten === true && running.from !== undefined) {
       this.#running = undefined;
       this.#log.growth.reset();
-      const deleted = this.#deps.deleteBefore(running.from);
+      const deleted = this.#deps.deleteBefore(running.from, CONSUMERS_TOPIC);
       running.isDeleted.resolve(deleted.then(() => true).catch(() => false));
     }
     const { groupShares, partitionShares, context } = this.#core;

@@ -1,7 +1,7 @@
 /** The driver over a real log with one voter, and a clock that the test advances. */
 import assert from "node:assert/strict";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CONSUMERS_TOPIC, decodeBatch, encodeBatch, seededRandom, silentObserver } from "#base";
+import { decodeBatch, encodeBatch, seededRandom, silentObserver } from "#base";
 import type {
   DecodedRecord,
   Lease,
@@ -51,8 +51,8 @@ export class Rig {
   open(options: Partial<ConsumersOptions> = {}): Consumers {
     return new Consumers({
       topics: this.topics,
-      deleteBefore: (offset) =>
-        this.replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      deleteBefore: (offset, topic) =>
+        this.replica.retention.removeBefore({ topic, partition: 0 }, offset),
       changeTopic: (change) => this.replica.appends.changeTopic({ ...change, isOfServer: true }),
       mayProduce: () => true,
       mayListGroup: () => true,
