@@ -21,7 +21,7 @@
 export type { Activity } from "./activity.ts";
 export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letter.ts";
-export { keyOfPending } from "./delays/stored.ts";
+export { decodeRelease, decodeTerms, keyOfPending } from "./delays/stored.ts";
 export { positionOfError, type RecordPosition } from "./error-records.ts";
 export type { JobCaller } from "./jobs/job-lookup.ts";
 export type { ConsumersOptions } from "./options.ts";

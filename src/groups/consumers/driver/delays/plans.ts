@@ -32,8 +32,8 @@ import type { Draft, PlannedResult } from "../job-ids/job-plans.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
 import { isOnlyJobId } from "./pending-names.ts";
-import { encodeMarker, encodePending, keyOf } from "./stored.ts";
-import type { Located, Pending, Terms } from "./stored.ts";
+import { encodeMarker, encodePending, encodeRelease, keyOf } from "./stored.ts";
+import type { Located, Pending, Release, Terms } from "./stored.ts";
 import { pendingIdOf, randomTicket, receiptWithOrigin } from "../job-ids/tickets.ts";
 
 /** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
@@ -278,13 +278,13 @@ export function planRelease(
   // The clock was set back, so the record is no longer due.
   if (position.atMs > nowMs) return [];
   if (pending === undefined || records.reader.isErased(offset)) return [records.tombstone(key)];
-  return releaseOf(context, topic, key, pending, nowMs);
+  return releaseOf(context, topic, position, pending, nowMs);
 }
 
 function releaseOf(
   context: PlanContext,
   topic: DelayedTopic,
-  key: Uint8Array,
+  { key, offset }: Fetched["position"],
   { record, terms }: Pending,
   nowMs: number,
 ): Attachment[] {
@@ -292,7 +292,8 @@ function releaseOf(
   const output = { topic: topic.source.name, partition, record: withTraceLink(record) };
   const released = placeRecord(context.deps.topics, output, context.keylessSerial);
   if (cron === undefined) {
-    return [...planFollow(topic, key, terms, released), topic.records.tombstone(key)];
+    const followed = planFollow(topic, key, terms, released);
+    return [...followed, releaseTombstone(topic, key, terms.firstOffset ?? offset, released)];
   }
   const again = (atMs: number, changed?: Partial<Terms>): Attachment[] => {
     const next = { ...terms, fromMs: nowMs, problem: undefined, ...changed };
@@ -320,6 +321,22 @@ function releaseOf(
   return again(nextMs, { previous, problem });
 }
 
+/** Returns the tombstone that stores where `released` is appended. */
+function releaseTombstone(
+  { records }: DelayedTopic,
+  key: Uint8Array,
+  firstOffset: number,
+  released: Attachment,
+): Attachment {
+  const { onPlaced } = released;
+  let release: Release | undefined;
+  released.onPlaced = (placement) => {
+    onPlaced?.(placement);
+    release = { partition: placement.partition, offset: placement.offset, firstOffset };
+  };
+  return { complete: () => encodeRelease(key, release), ...records.attachment(encodeRelease(key)) };
+}
+
 /** Returns the records to append for a `reschedule` call. Throws if the new due time is invalid. */
 export function planMove(
   context: PlanContext,
@@ -329,8 +346,9 @@ export function planMove(
 ): Attachment[] {
   const { position, record, terms } = found;
   const nowMs = context.deps.clock.now();
-  if (time.delayMs === 0) return releaseOf(context, topic, position.key, found, Math.floor(nowMs));
-  const moved = terms.cron === undefined ? terms : { ...terms, fromMs: 0 };
+  if (time.delayMs === 0) return releaseOf(context, topic, position, found, Math.floor(nowMs));
+  const firstOffset = terms.firstOffset ?? position.offset;
+  const moved = terms.cron === undefined ? { ...terms, firstOffset } : { ...terms, fromMs: 0 };
   return replacement(topic, position.key, timeOf(time, Math.ceil(nowMs)), { terms: moved, record });
 }
 

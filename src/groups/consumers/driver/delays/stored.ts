@@ -26,6 +26,19 @@ export interface Terms {
   readonly previous?: Previous | undefined;
   /** See `../job-ids/tickets.ts`. Stored only in topics that have job rows, and never for a schedule. */
   readonly ticket?: number | undefined;
+  /** If the record was rescheduled: the offset of its first version. See `Release`. */
+  readonly firstOffset?: number | undefined;
+}
+
+/**
+ * Says where a pending record was appended, so that an erasure there finds the stored versions. The tombstone of the
+ * release has it in a header.
+ */
+export interface Release {
+  readonly partition: number;
+  readonly offset: number;
+  /** The offset of the pending record's first version. */
+  readonly firstOffset: number;
 }
 
 /** The offset range that contains the last appended occurrence. Usually it is a single offset. */
@@ -49,6 +62,10 @@ export interface Pending {
 type StoredTerms = readonly [Terms, timestampMs: number, isNull: boolean];
 
 const FLOOR_KEY = Uint8Array.of(0);
+const RELEASE_HEADER = "released";
+const RELEASE = /^(\d+)\/(\d+)\/(\d+)$/;
+/** Reserves the space of a `Release` that has no offset yet. No real one is longer. */
+const LONGEST_RELEASE = new Uint8Array(48);
 const decoder = new TextDecoder();
 /**
  * A record is a schedule if its JSON metadata contains these bytes. A client's id cannot cause a false match, because
@@ -130,6 +147,22 @@ function hasCron(bytes: Uint8Array, start: number, end: number): boolean {
  */
 export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
   return cursor.headers()[1]?.value ?? null;
+}
+
+/** The tombstone of a released record. Without `release`, it only reserves the space. */
+export function encodeRelease(key: Uint8Array, release?: Release): RecordInput {
+  const value = release
+    ? Buffer.from(`${release.partition}/${release.offset}/${release.firstOffset}`)
+    : LONGEST_RELEASE;
+  return { key, value: null, headers: [{ key: RELEASE_HEADER, value }] };
+}
+
+/** Returns undefined if the cursor is at another kind of record. */
+export function decodeRelease(cursor: RecordCursor): Release | undefined {
+  if (cursor.valueStart >= 0 || cursor.headerCount === 0) return undefined;
+  const match = RELEASE.exec(decoder.decode(cursor.headers()[0]?.value ?? undefined));
+  if (match === null) return undefined;
+  return { partition: Number(match[1]), offset: Number(match[2]), firstOffset: Number(match[3]) };
 }
 
 /** The fields of a result that identify its job. */
