@@ -14,7 +14,7 @@ import { isEmptied } from "#storage/log";
 import { DeadTopics } from "./dead-topics.ts";
 import { notLeader } from "./leadership.ts";
 import type { Dependencies } from "./options.ts";
-import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
+import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 
 const DAY_MS = 86_400_000;
@@ -275,3 +275,72 @@ test("letters stay if their source had no retention when the group ended", () =>
     await rig.failOver({ changeTopic: (change) => Promise.resolve(void changes.push(change)) });
     assert.deepEqual([changes, expiryIn(rig)], [[], undefined]);
   }));
+
+async function recreate(rig: Rig): Promise<void> {
+  await rig.deleteTopic("orders");
+  await rig.createTopic("orders");
+}
+
+async function lettersIn(rig: Rig): Promise<unknown[]> {
+  const { lowestOffset = 0 } = rig.topics.partition({ topic: DEAD_TOPIC, partition: 0 }) ?? {};
+  const letters = (await rig.read(DEAD_TOPIC)).filter(({ offset }) => offset >= lowestOffset);
+  return letters.map(({ value }) => textOf(value));
+}
+
+test("the group of a recreated topic begins without dead letters", () =>
+  withRig(async (rig) => {
+    await rejectOne(rig, "first");
+    for (const value of ["second", "third"]) {
+      await recreate(rig);
+      await rig.work();
+      assert.equal(rig.summary.deadRecords, 0);
+      await rejectOne(rig, value);
+      assert.deepEqual(await lettersIn(rig), [value]);
+    }
+  }));
+
+test("letters outlive their topic, and the next leader deletes them if it was recreated", () =>
+  withRig(async (rig) => {
+    await rejectOne(rig);
+    await rig.deleteTopic("orders");
+    await rig.failOver();
+    await rig.failOver({ deleteBefore: () => Promise.reject(notLeader()) });
+    assert.deepEqual(await lettersIn(rig), ["a"]);
+    await rig.createTopic("orders");
+    await assert.rejects(rig.work(), { code: "NOT_LEADER" });
+    await rig.failOver();
+    const letters = rig.topics.partition({ topic: DEAD_TOPIC, partition: 0 });
+    await rig.until(() => letters?.lowestOffset === 1);
+  }));
+
+test("of the letters that 0.9.0 has mixed, only those of the earlier topic are deleted", () =>
+  withRig(async (rig) => {
+    // One read cannot return them all.
+    for (let count = 0; count < 3; count++) {
+      await rejectOne(rig, { value: new Uint8Array(2 ** 19) });
+    }
+    const [old = assert.fail()] = await rig.read(DEAD_TOPIC);
+    await rig.failOver({ deleteBefore: () => Promise.resolve() });
+    await recreate(rig);
+    await rejectOne(rig, "new");
+    // An earlier job that was redriven, and has died again.
+    await append(rig, { value: bytes("again"), headers: old.headers });
+    await rig.failOver();
+    await rig.until(() => rig.summary.deadRecords < 5);
+    assert.deepEqual(await lettersIn(rig), ["new", "again"]);
+  }));
+
+test("a client's topic with the name of a dead-letter topic keeps its records", async () => {
+  for (const settings of [{}, { "proglog.sources": "orders" }]) {
+    await withRig(async (rig) => {
+      await rejectOne(rig);
+      await rig.deleteTopic(DEAD_TOPIC);
+      await rig.replica.appends.changeTopic({ kind: "create", name: DEAD_TOPIC, settings });
+      await append(rig, { value: bytes("card") });
+      await rejectOne(rig, "b");
+      await recreate(rig);
+      await rig.work();
+      assert.deepEqual(await lettersIn(rig), ["card", "b"]);
+    });
+  }
+});

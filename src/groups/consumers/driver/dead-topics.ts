@@ -1,5 +1,6 @@
 /** Decides which dead-letter topic a group may use, and what happens to the topic after the group is deleted. */
 import {
+  batchEndOffset,
   deadTopicOf,
   DEFAULT_TOPIC,
   detach,
@@ -25,7 +26,7 @@ import type { PlannedExpiry, TopicSettings, TopicState } from "#base";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
-import { isLetterOf } from "./dead-letter.ts";
+import { isLetterOf, originOfLetter } from "./dead-letter.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -42,6 +43,8 @@ interface Created {
    */
   countsFor: string | undefined;
   isChanging: boolean;
+  /** The running or completed deletion of the letters that are older than the source topic with this id. */
+  cleared?: { readonly sourceId: number; readonly done: Promise<void> } | undefined;
 }
 
 export class DeadTopics {
@@ -80,11 +83,15 @@ export class DeadTopics {
     return relation !== "taken" && this.#mayProduce(group) ? undefined : notOwn(group);
   }
 
-  /** Call before creating a group. Rejects if its dead-letter topic exists, but the group may not write to it. */
+  /**
+   * Call before creating a group. Rejects if its dead-letter topic exists, but the group may not write to it. Otherwise
+   * resolves when that topic has no letters of an earlier source topic with the same name.
+   */
   async checkNew(group: Owned, signal: AbortSignal | undefined): Promise<void> {
     const topic = this.#topicOf(group);
     const rejection = this.rejection(group);
     if (rejection !== undefined) throw rejection;
+    await this.#clear(group);
     if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
     if (this.#mayProduce(group)) return;
     // Release 0.3.0 did not mark dead-letter topics in their settings. Accept such a topic if its first records include
@@ -202,12 +209,67 @@ export class DeadTopics {
       this.#created.delete(name);
       return;
     }
+    // After a failure, the next sweep tries again.
+    const cleared = this.#clear(group);
+    if (cleared !== undefined) detach(cleared.catch(failureOf));
     if (created.isChanging) return;
     const change = user === undefined ? this.#expire(topic) : this.#keep(topic, user);
     if (change === undefined) return;
     created.isChanging = true;
     // After a failure, the next sweep tries again.
     detach(change.catch(failureOf).then(() => (created.isChanging = false)));
+  }
+
+  /**
+   * Deletes the letters of earlier topics that had the name of the group's topic. They outlive their source, but must not
+   * become the dead jobs of its successor. Only the topics and the letters decide this, so any leader can resume it.
+   */
+  #clear(group: Named): Promise<void> | undefined {
+    const created = this.#created.get(deadTopicOf(group));
+    const topic = this.#topicOf(group);
+    const source = this.#deps.topics.named(group.topic);
+    if (created === undefined || topic === undefined || source === undefined) return undefined;
+    // A topic's id is the index of the entry that created it.
+    if (source.id < topic.id || ownerOfDerived(topic.settings) === undefined) return undefined;
+    if (created.cleared?.sourceId === source.id) return created.cleared.done;
+    const done = this.#deleteEarlierLetters(topic, source).catch((caught: unknown) => {
+      created.cleared = undefined;
+      if (this.#deps.topics.withId(topic.id) !== undefined) throw caught;
+    });
+    created.cleared = { sourceId: source.id, done };
+    return done;
+  }
+
+  /** Release 0.9.0 appended the letters of a recreated topic behind the earlier ones, so this stops at the first of them. */
+  async #deleteEarlierLetters(
+    { name, id, settings }: TopicState,
+    source: TopicState,
+  ): Promise<void> {
+    const { topics, deleteBefore } = this.#deps;
+    const log = findPartition(topics, { topic: name, partition: 0 });
+    const owner = ownerOfDerived(settings) ?? "";
+    const cursor = new RecordCursor();
+    let before = 0;
+    for (let next = log.lowestOffset, end = log.highWatermark; next < end;) {
+      const batches = await withFetches(
+        () => log.read(Math.max(next, log.lowestOffset), limits.chunkBytesMax),
+        owner,
+      );
+      const last = batches.at(-1);
+      next = last === undefined ? end : batchEndOffset(last);
+      // The server does not compress dead letters.
+      for (const batch of batches.filter((each) => !isCompressed(each))) {
+        for (cursor.open(batch); cursor.next() && cursor.offset < end;) {
+          const origin = originOfLetter(cursor.headers());
+          if (origin.topic !== source.name || origin.topicId < 0) continue;
+          if (origin.topicId < source.id) before = cursor.offset + 1;
+          else end = cursor.offset;
+        }
+      }
+    }
+    if (before > log.lowestOffset && topics.named(name)?.id === id) {
+      await deleteBefore(before, name);
+    }
   }
 
   #keep(topic: TopicState, { topicId }: Group): Promise<void> | undefined {
