@@ -189,7 +189,7 @@ test("mirror copies one topic, and creates it", async () => {
   assert.equal(await cli(to.address, ["consume"]), "");
 });
 
-for (const topic of ["__proglog_groups", "__proglog_consumers"]) {
+for (const topic of ["__proglog_groups", "__proglog_consumers", "__proglog_held"]) {
   test(`clients can read ${topic}, and only delete it by force`, () => checkInternal(topic));
 }
 

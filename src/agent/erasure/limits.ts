@@ -11,8 +11,8 @@ export const waitingErasuresMax = 1_000;
 /** The maximum number of search failures, such as an unreachable server, that an erasure's response lists. */
 export const problemsShownMax = 20;
 /**
- * The limit on how often an erasure by key repeats its search for dead letters, or for delayed records. One search is
- * not enough, because new ones can be appended in the meantime: for example, a dead letter can be dead-lettered again.
+ * The limit on how often an erasure repeats its search for dead letters, delayed records or held records. One search
+ * is not enough, because new ones can be appended in the meantime: for example, a dead letter can be dead-lettered again.
  */
 export const letterSearchesMax = 8;
 /**
@@ -44,7 +44,7 @@ export const tombstoneHoldMsMax = 1_000;
  */
 export const tombstonesWaitMsMax = 20_000;
 /**
- * An erasure by offset also erases the error messages that consumers have stored about the records. It waits at most
- * this long for that step, and then responds while the step continues in the background.
+ * An erasure by offset also erases the server's copies of the records, and their errors. It waits at most this long
+ * for those steps, and then responds while they continue in the background.
  */
-export const errorsWaitMsMax = 5_000;
+export const copiesWaitMsMax = 5_000;

@@ -33,7 +33,7 @@ test("a dead letter whose key was omitted is erased only if its original record 
   } as const;
   const isSought = testsOf(sought, table)(LETTERS_ID) ?? assert.fail();
   const cursor = await openBatch(encodeBatch(letters, { nowMs: 1 }));
-  const results: boolean[] = [];
+  const results: unknown[] = [];
   while (cursor.next()) results.push(isSought(cursor));
   assert.deepEqual(results, [false, true, false]);
 });
