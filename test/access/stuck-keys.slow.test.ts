@@ -75,6 +75,8 @@ test("the errors of handlers need the permission to consume too", async (t) => {
   assert.deepEqual(await Promise.all(clients.map(seesKey)), [true, true, false, false]);
 
   // This client's wildcard matches the topic that stores the error.
-  const stored = await clients[3]?.http("GET /v1/records?topic=__proglog_consumers");
-  assert.equal(stored?.status, 403);
+  for (const topic of ["__proglog_consumers", "__proglog_held"]) {
+    const stored = await clients[3]?.http(`GET /v1/records?topic=${topic}`);
+    assert.equal(stored?.status, 403, topic);
+  }
 });

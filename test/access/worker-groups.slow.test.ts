@@ -108,9 +108,8 @@ test("read allows reads, lookups and lists, but no group", async (t) => {
     "groups",
     "groups/describe?group=pay",
     "records?topic=__proglog_consumers&from=0",
-    "records?topic=__proglog_held&from=0",
   ];
-  assert.deepEqual(await statuses(...denied), [403, 403, 403, 403]);
+  assert.deepEqual(await statuses(...denied), [403, 403, 403]);
   assert.deepEqual(await deniedChanges(reports), Object.keys(CHANGES));
 
   const partitions = [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1_000 }];

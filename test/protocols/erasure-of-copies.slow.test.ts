@@ -98,6 +98,11 @@ test("an erasure by offset covers the letters in every group, after redrives, an
   await hold(LETTERS, 0, "cannot use ann");
   assert.deepEqual(await read(LETTERS), ["ann", "ann", "bob"]);
   await removeBefore(LETTERS, 1);
+  // An error is not stored if its letter is written in the same entry, so the number varies.
+  const errorsOf = async (name: string): Promise<number> =>
+    (await read(CONSUMERS_TOPIC)).filter((text) => text.includes(`use ${name}`)).length;
+  const others = await errorsOf("bob");
+  assert.ok((await errorsOf("ann")) > 0);
 
   await erase(0);
   assert.deepEqual(await read(LETTERS), ["-", "bob"]);
@@ -108,8 +113,7 @@ test("an erasure by offset covers the letters in every group, after redrives, an
   assert.deepEqual(await read("people.post.dead"), ["-", "bob"]);
   assert.deepEqual((await read(`${LETTERS}.audit.dead`)).sort(), ["-", "-", "bob"]);
   assert.deepEqual(await read(HELD_TOPIC), ["-"]);
-  const state = (await read(CONSUMERS_TOPIC)).join();
-  assert.deepEqual([state.includes("use ann"), state.includes("use bob")], [false, true]);
+  assert.deepEqual([await errorsOf("ann"), await errorsOf("bob")], [0, others]);
 });
 
 test("an erasure by offset covers every version of the delayed record, and no other job with its id", async (t) => {
