@@ -40,6 +40,8 @@ export interface Progress {
   readonly isDiscarded?: boolean;
   /** Its letters from before a reset. They still count as dead. */
   readonly oldLetters?: readonly number[];
+  /** Its redrives from before a reset whose letters are gone. They can count until a worker reaches them. */
+  readonly staleLetters?: number;
   readonly hasRun?: boolean;
   /** Set from its redrive until it is leased or cancelled. */
   readonly place?: Place | undefined;

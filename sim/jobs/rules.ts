@@ -191,13 +191,19 @@ export function reset(model: Model, group: Group, partition: number, offset: num
   const isHere = (job: Job): boolean => job.stage === "appended" && job.partition === partition;
   const after = model.map((job): Job => {
     if (!isHere(job)) return job;
-    const { state, isObscured = false } = job.in[group];
+    const { state, isObscured = false, isLetterGone, isUncounted } = job.in[group];
+    // A reset of a partition does not stop a redrive.
+    const isStale = isLetterGone && !isUncounted && (state === "waiting" || state === "retrying");
+    const staleLetters = (job.in[group].staleLetters ?? 0) + (isStale ? 1 : 0);
+    const stale = staleLetters > 0 ? { staleLetters } : {};
     if (job.offset >= offset && !job.isBelowLowest) {
       const oldLetters = lettersOf(job, group);
-      return { ...job, in: { ...job.in, [group]: { ...WAITING, isObscured, oldLetters } } };
+      const replayed = { ...WAITING, isObscured, oldLetters, ...stale };
+      return { ...job, in: { ...job.in, [group]: replayed } };
     }
     const hasEnded = ["finished", "dead", "cancelled"].includes(state);
-    return withProgress(job, group, hasEnded ? { isBeforeReset: true } : { state: "unknown" });
+    if (hasEnded) return withProgress(job, group, { isBeforeReset: true });
+    return withProgress(job, group, { state: "unknown", ...stale });
   });
   return obscured(after, partition);
 }
