@@ -153,6 +153,10 @@ const COUNTS = {
    */
   jobRows: [150_000, 500_000, 1_200_000, 2_000_000],
   /**
+   * How many delayed records the leader indexes, at about 56 bytes each. Finding or listing further ones takes a scan.
+   */
+  delayPositions: [250_000, 500_000, 1_200_000, 2_000_000],
+  /**
    * How many partitions `mirror` streams continuously, and how many of the remaining ones it copies concurrently. Each
    * partition being copied needs about 6 MiB.
    */

@@ -99,8 +99,9 @@ export interface ConsumersOptions {
   readonly meter?: Meter | undefined;
   /** Default: `LANE_LIMITS`. */
   readonly laneLimits?: LaneLimits | undefined;
-  /** Default: `delays` of `limits.ts`, and `jobRows` of the memory plan. */
-  readonly delayLimits?: (typeof delays & { readonly jobIdsMax?: number }) | undefined;
+  /** Default: `delays` of `limits.ts`, and `jobRows` and `delayPositions` of the memory plan. */
+  readonly delayLimits?:
+    (typeof delays & { readonly jobIdsMax?: number; readonly positionsMax?: number }) | undefined;
 }
 
 /** The options with their defaults. */

@@ -1,4 +1,4 @@
-import { getU32, putU32 } from "#base";
+import { firstIndexWhere, getU32, putU32 } from "#base";
 
 /** The sort key of a delayed record. Records are delivered in order of due time, with ties broken by offset. */
 export interface Due {
@@ -24,33 +24,46 @@ export function isBefore(a: Due, b: Due): boolean {
 }
 
 /**
- * The layout of a row, which stores one `Position`. A row starts with two doubles: the due time and the offset. `KEY`,
- * `SIZE` and `BUCKET` locate the other fields, in 32-bit words from the start of the row.
+ * The layout of a row, which stores one `Position`. A row starts with two doubles: the due time and the offset, which
+ * is -1 if the row is free. `KEY`, `SIZE` and `NEXT` locate the other fields, in 32-bit words from the start of the row.
+ * `NEXT` links the rows of a bucket, and the free rows. A link is a row number plus one, or 0 at the end.
  */
 const KEY = 4;
 const SIZE = 8;
-const BUCKET = 9;
+const NEXT = 9;
 const WORDS = 10;
 const DOUBLES = WORDS / 2;
 const ROWS_MIN = 8;
+const BLOCK_ROWS_MAX = 256;
 
 /**
- * A min-heap of `Position`s ordered by due time, plus a linear-probing hash table for lookups by key. Both are stored
- * in typed arrays, which need 48 bytes per position and add no garbage collection work.
- *
- * A *row* is an index into the heap, and row 0 is due first. Any change to the heap invalidates earlier row numbers.
+ * A set of `Position`s with two indexes: a hash table by key, and a sorted list by due time. They need about 56 bytes
+ * per position, and no object. A removal can renumber the rows.
  */
 export class Positions {
   size = 0;
   #words = new Uint32Array(ROWS_MIN * WORDS);
   #doubles = new Float64Array(this.#words.buffer);
-  /** Each bucket holds a row number plus one, or 0 if it is empty. */
-  #buckets = new Uint32Array(2 * ROWS_MIN);
+  #buckets = new Uint32Array(ROWS_MIN);
+  /** The rows from this one on have never been used. */
+  #end = 0;
+  #free = 0;
+  /** The sorted list, in blocks so that a change moves few items. If there are several, each is a quarter full or more. */
+  readonly #blocks: number[][] = [[]];
   /** Seeds the hash function, so that clients cannot choose ids that collide in one bucket. */
   readonly #multiplier: number;
 
   constructor(seed: number) {
     this.#multiplier = Math.imul(seed | 1, 0x9e3779b1);
+  }
+
+  /** The rows that are due first and last, or -1. */
+  get first(): number {
+    return this.#block(0)[0] ?? -1;
+  }
+
+  get last(): number {
+    return this.#blocks.at(-1)?.at(-1) ?? -1;
   }
 
   dueAt(row: number): Due {
@@ -66,19 +79,21 @@ export class Positions {
 
   /** The row with the key, or -1. */
   find(key: Uint8Array): number {
-    for (let bucket = this.#home(getU32(key, 0)); ; bucket = this.#after(bucket)) {
-      const row = (this.#buckets[bucket] as number) - 1;
-      if (row < 0) return row;
+    let row = (this.#buckets[this.#bucketOf(getU32(key, 0))] as number) - 1;
+    for (; row >= 0; row = this.#word(row, NEXT) - 1) {
       let word = 0;
       while (word < 4 && this.#word(row, KEY + word) === getU32(key, 4 * word)) word++;
-      if (word === 4) return row;
+      if (word === 4) break;
     }
+    return row;
   }
 
-  /** The key must not be in the table yet. */
-  add({ atMs, offset, key, sizeBytes }: Position): void {
-    if (2 * this.size === this.#buckets.length) this.#resize(2 * this.size);
-    const row = this.size++;
+  /** Neither the key nor the offset may be in the set yet. */
+  add(position: Position): void {
+    const { atMs, offset, key, sizeBytes } = position;
+    if (this.size === this.#buckets.length) this.#resize(2 * this.size);
+    const row = this.#free > 0 ? this.#free - 1 : this.#end++;
+    this.#free = this.#word(row, NEXT);
     this.#doubles[row * DOUBLES] = atMs;
     this.#doubles[row * DOUBLES + 1] = offset;
     for (let word = 0; word < 4; word++) {
@@ -86,118 +101,121 @@ export class Positions {
     }
     this.#words[row * WORDS + SIZE] = sizeBytes;
     this.#enter(row);
-    this.#raise(row);
+    this.size += 1;
+    const at = this.#blockOf(position);
+    const block = this.#block(at);
+    block.splice(this.#indexIn(block, position), 0, row);
+    if (block.length > BLOCK_ROWS_MAX) this.#divide(at, 1);
   }
 
   remove(row: number): void {
-    this.#moveBehind(row);
-    const hole = this.#word(this.size, BUCKET);
-    this.#buckets[hole] = 0;
-    // With linear probing, a lookup stops at the first empty bucket. Reinsert the rows in the occupied buckets that
-    // follow the one just emptied, because lookups could otherwise miss them.
-    for (let at = this.#after(hole); this.#buckets[at] !== 0; at = this.#after(at)) {
-      const other = (this.#buckets[at] as number) - 1;
-      this.#buckets[at] = 0;
-      this.#enter(other);
-    }
-    const rows = this.#buckets.length / 2;
-    if (rows > ROWS_MIN && this.size < rows / 3) this.#resize(rows / 2);
+    this.#release(row);
+    this.#fit();
   }
 
-  /** Returns positions in order of due time, until `isWanted` returns false. */
-  earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
-    const found: Position[] = [];
-    const { size } = this;
-    while (this.size > 0) {
-      const first = this.at(0);
-      if (!isWanted(first, found.length)) break;
-      found.push(first);
-      this.#moveBehind(0);
+  /** Removes the rows whose offset satisfies `isGone`. */
+  removeOffsets(isGone: (offset: number) => boolean): void {
+    for (let row = 0; row < this.#end; row++) {
+      const { offset } = this.dueAt(row);
+      if (offset >= 0 && isGone(offset)) this.#release(row);
     }
-    while (this.size < size) this.#raise(this.size++);
+    this.#fit();
+  }
+
+  /** Returns the positions at or after `start` in order, until `isWanted` returns false. */
+  from(start: Due, isWanted: (position: Position, count: number) => boolean): Position[] {
+    const found: Position[] = [];
+    for (let at = this.#blockOf(start); at < this.#blocks.length; at++) {
+      const block = this.#block(at);
+      for (let index = this.#indexIn(block, start); index < block.length; index++) {
+        const position = this.at(block[index] as number);
+        if (!isWanted(position, found.length)) return found;
+        found.push(position);
+      }
+    }
     return found;
   }
 
-  /** Returns the `count` earliest positions at or after `start`, in order. This takes one scan of the whole heap. */
-  from(start: Due, count: number): Position[] {
-    let rows: number[] = [];
-    let latest: number | undefined;
-    const kept = (): number[] =>
-      rows.sort((a, b) => (this.#precedes(a, b) ? -1 : 1)).slice(0, count);
-    for (let row = 0; row < this.size; row++) {
-      if (latest !== undefined && this.#precedes(latest, row)) continue;
-      if (isBefore(this.dueAt(row), start) || rows.push(row) < 2 * count) continue;
-      rows = kept();
-      latest = rows.at(-1);
+  #release(row: number): void {
+    const due = this.dueAt(row);
+    const at = this.#blockOf(due);
+    const block = this.#block(at);
+    block.splice(this.#indexIn(block, due), 1);
+    if (block.length < BLOCK_ROWS_MAX / 4 && this.#blocks.length > 1) {
+      this.#divide(Math.max(0, at - 1), 2);
     }
-    return kept().map((row) => this.at(row));
+    let links = this.#buckets;
+    let link = this.#bucketOf(this.#word(row, KEY));
+    for (; links[link] !== row + 1; links = this.#words) {
+      link = ((links[link] as number) - 1) * WORDS + NEXT;
+    }
+    links[link] = this.#word(row, NEXT);
+    this.#doubles[row * DOUBLES + 1] = -1;
+    this.#words[row * WORDS + NEXT] = this.#free;
+    this.#free = row + 1;
+    this.size -= 1;
   }
 
-  /** Keeps only the rows for which `stays` returns true. `stays` may call `at` and `dueAt` for its row. */
-  retain(stays: (row: number) => boolean): void {
-    // Removing a row reorders the heap, which can move its untested parent to the same index. The inner loop therefore
-    // tests that index again.
-    for (let row = this.size - 1; row >= 0; row--) {
-      while (row < this.size && !stays(row)) this.remove(row);
-    }
+  /** Joins `count` blocks, and splits the result if it is too large. */
+  #divide(at: number, count: number): void {
+    const rows = this.#block(at).concat(...this.#blocks.slice(at + 1, at + count));
+    const half = rows.length >> 1;
+    const parts = rows.length > BLOCK_ROWS_MAX ? [rows.slice(0, half), rows.slice(half)] : [rows];
+    this.#blocks.splice(at, count, ...parts);
   }
 
-  /** Takes a row out of the heap. It stays in the arrays, directly after the heap's last row. */
-  #moveBehind(row: number): void {
-    this.#swap(row, --this.size);
-    if (row === this.size) return;
-    this.#raise(row);
-    for (let at = row, child = 2 * at + 1; child < this.size; at = child, child = 2 * at + 1) {
-      if (child + 1 < this.size && this.#precedes(child + 1, child)) child++;
-      if (!this.#precedes(child, at)) return;
-      this.#swap(child, at);
-    }
+  #blockOf(due: Due): number {
+    return firstIndexWhere(
+      this.#blocks.length - 1,
+      (at) => !this.#precedes(this.#block(at).at(-1) as number, due),
+    );
   }
 
-  #raise(row: number): void {
-    for (let at = row; at > 0 && this.#precedes(at, (at - 1) >> 1); at = (at - 1) >> 1) {
-      this.#swap(at, (at - 1) >> 1);
-    }
+  #indexIn(block: readonly number[], due: Due): number {
+    return firstIndexWhere(block.length, (at) => !this.#precedes(block[at] as number, due));
   }
 
-  #precedes(a: number, b: number): boolean {
-    const all = this.#doubles;
-    const laterMs = (all[a * DOUBLES] as number) - (all[b * DOUBLES] as number);
-    return (laterMs || (all[a * DOUBLES + 1] as number) - (all[b * DOUBLES + 1] as number)) < 0;
+  #precedes(row: number, { atMs, offset }: Due): boolean {
+    const ownMs = this.#doubles[row * DOUBLES] as number;
+    return ownMs === atMs ? (this.#doubles[row * DOUBLES + 1] as number) < offset : ownMs < atMs;
   }
 
-  #swap(a: number, b: number): void {
-    for (let word = 0; word < WORDS; word++) {
-      const wordOfA = this.#word(a, word);
-      this.#words[a * WORDS + word] = this.#word(b, word);
-      this.#words[b * WORDS + word] = wordOfA;
-    }
-    this.#buckets[this.#word(a, BUCKET)] = a + 1;
-    this.#buckets[this.#word(b, BUCKET)] = b + 1;
+  #fit(): void {
+    let rows = this.#buckets.length;
+    while (rows > ROWS_MIN && this.size < rows / 3) rows /= 2;
+    if (rows < this.#buckets.length) this.#resize(rows);
   }
 
   #resize(rows: number): void {
-    const used = this.#words.subarray(0, this.size * WORDS);
+    const old = this.#words;
     this.#words = new Uint32Array(rows * WORDS);
-    this.#words.set(used);
     this.#doubles = new Float64Array(this.#words.buffer);
-    this.#buckets = new Uint32Array(2 * rows);
-    for (let row = 0; row < this.size; row++) this.#enter(row);
+    this.#buckets = new Uint32Array(rows);
+    this.#end = this.#free = 0;
+    for (const block of this.#blocks) {
+      for (let at = 0; at < block.length; at++) {
+        const from = (block[at] as number) * WORDS;
+        const row = (block[at] = this.#end++);
+        for (let word = 0; word < NEXT; word++) {
+          this.#words[row * WORDS + word] = old[from + word] as number;
+        }
+        this.#enter(row);
+      }
+    }
   }
 
   #enter(row: number): void {
-    let bucket = this.#home(this.#word(row, KEY));
-    while (this.#buckets[bucket] !== 0) bucket = this.#after(bucket);
+    const bucket = this.#bucketOf(this.#word(row, KEY));
+    this.#words[row * WORDS + NEXT] = this.#buckets[bucket] as number;
     this.#buckets[bucket] = row + 1;
-    this.#words[row * WORDS + BUCKET] = bucket;
   }
 
-  #home(firstWord: number): number {
+  #bucketOf(firstWord: number): number {
     return Math.imul(firstWord, this.#multiplier) >>> Math.clz32(this.#buckets.length - 1);
   }
 
-  #after(bucket: number): number {
-    return (bucket + 1) & (this.#buckets.length - 1);
+  #block(at: number): number[] {
+    return this.#blocks[at] as number[];
   }
 
   #word(row: number, word: number): number {

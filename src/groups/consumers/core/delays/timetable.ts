@@ -1,16 +1,13 @@
 import { getU32 } from "#base";
 import * as limits from "../limits.ts";
-import { isBefore, KEY_BYTES, Positions } from "./positions.ts";
+import { isBefore, Positions } from "./positions.ts";
 import type { Due, Position } from "./positions.ts";
 
 export const NEVER: Due = { atMs: Infinity, offset: 0 };
 
-/**
- * `shrink` keeps about this fraction of the positions. It estimates the cutoff time from a sample of `PIVOT_SAMPLES`
- * positions.
- */
-const KEPT_FRACTION = 7 / 8;
-const PIVOT_SAMPLES = 64;
+const EARLIEST: Due = { atMs: -Infinity, offset: 0 };
+/** Bounds the time that one `shrink` blocks the event loop. */
+const EVICTED_MAX = 8_192;
 
 /**
  * An in-memory index of the delayed records that are due soonest. They are stored in a partition in which each record
@@ -65,7 +62,7 @@ export class Timetable {
 
   /** The pending record that is due first, or undefined if no record is due in the time range indexed so far. */
   get first(): Due | undefined {
-    const first = this.size > 0 ? this.#positions.dueAt(0) : NEVER;
+    const first = this.size > 0 ? this.#positions.dueAt(this.#positions.first) : NEVER;
     return this.#isTrusted(first) ? first : undefined;
   }
 
@@ -92,14 +89,15 @@ export class Timetable {
 
   /** Returns positions in order of due time. Stops at the horizon, or when `isWanted` returns false. */
   earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
-    return this.#positions.earliest(
+    return this.#positions.from(
+      EARLIEST,
       (each, count) => this.#isTrusted(each) && isWanted(each, count),
     );
   }
 
   /** Returns up to `count` positions that are at or after `start` and before the horizon. */
   from(start: Due, count: number): Position[] {
-    return this.#positions.from(start, count).filter((each) => this.#isTrusted(each));
+    return this.#positions.from(start, (each, found) => found < count && this.#isTrusted(each));
   }
 
   /**
@@ -134,17 +132,14 @@ export class Timetable {
 
   /** Frees memory by evicting the positions that are due last (at least one). A later scan indexes them again. */
   shrink(): void {
-    const length = Math.min(this.size, PIVOT_SAMPLES);
-    const samples = Array.from({ length }, (_, at) =>
-      this.#positions.dueAt(Math.floor((at * this.size) / length)),
-    );
-    samples.sort((a, b) => (isBefore(a, b) ? -1 : 1));
-    this.#cut(samples[Math.floor(length * KEPT_FRACTION)] as Due);
+    for (let count = Math.min(this.size / 8, EVICTED_MAX); count > 0; count--) {
+      this.#cut(this.#positions.dueAt(this.#positions.last));
+    }
     this.#fullSize = this.size;
   }
 
   dropErased(isErased: (offset: number) => boolean): void {
-    this.#positions.retain((row) => !isErased(this.#positions.dueAt(row).offset));
+    this.#positions.removeOffsets(isErased);
   }
 
   #isTrusted(due: Due): boolean {
@@ -173,12 +168,11 @@ export class Timetable {
   #cut(limit: Due): void {
     this.#limit = limit;
     if (isBefore(limit, this.#horizon)) this.#horizon = limit;
-    const key = new Uint8Array(KEY_BYTES);
-    this.#positions.retain((row) => {
-      if (isBefore(this.#positions.dueAt(row), limit)) return true;
-      this.#count(this.#positions.at(row, key));
-      return false;
-    });
+    const positions = this.#positions;
+    while (this.size > 0 && !isBefore(positions.dueAt(positions.last), limit)) {
+      this.#count(positions.at(positions.last));
+      positions.remove(positions.last);
+    }
   }
 
   /**
