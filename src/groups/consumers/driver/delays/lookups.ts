@@ -1,6 +1,6 @@
 /**
  * Finds a pending record by its id. The in-memory timetable indexes only the records that are due soonest, so a lookup
- * may have to scan the partition.
+ * that does not know the record's offset may have to scan the partition.
  */
 import { getU32, Semaphore, unlessAborted } from "#base";
 import type { RecordCursor, RecordInput } from "#base";
@@ -22,7 +22,10 @@ interface Log {
   readonly uncommitted: readonly Written[];
   readonly hasScanned: boolean;
   until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void>;
-  read<T>(positions: Position[], decode: (cursor: RecordCursor) => T): Promise<Map<number, T>>;
+  read<T>(
+    extents: Pick<Position, "offset" | "sizeBytes">[],
+    decode: (cursor: RecordCursor) => T,
+  ): Promise<Map<number, T>>;
   scan(visit: (position: Written) => void, isNeeded: () => boolean): Promise<void>;
   nextTurn(): Promise<void>;
 }
@@ -30,6 +33,9 @@ interface Log {
 export interface Found extends Pending {
   readonly position: Position;
 }
+
+/** Returns the current offset of the pending record that a lookup means, or undefined if that is no longer pending. */
+export type OffsetHint = () => number | undefined;
 
 const WITHOUT_CONTENT: RecordInput = { value: null };
 
@@ -100,9 +106,14 @@ export class Lookups {
 
   /**
    * Finds the latest record with the watched key, and stores its position in `watch.last`. Passing "schedule" as
-   * `sought` can avoid a scan of the partition, but may then miss a record that is not a cron schedule.
+   * `sought` can avoid a scan of the partition, but may then miss a record that is not a cron schedule. A hint always
+   * avoids the scan.
    */
-  async locate(watch: Watch, sought: "any" | "schedule", signal?: AbortSignal): Promise<void> {
+  async locate(
+    watch: Watch,
+    sought: "any" | "schedule" | OffsetHint,
+    signal?: AbortSignal,
+  ): Promise<void> {
     const log = this.#log;
     const { key } = watch;
     await log.until(() => log.hasScanned, signal);
@@ -114,6 +125,12 @@ export class Lookups {
       schedules.get(key);
     if (last !== undefined || table.isComplete || (sought === "schedule" && schedules.isComplete)) {
       watch.last = last;
+    } else if (typeof sought === "function") {
+      const offset = sought();
+      const extents = offset === undefined ? [] : [{ offset, sizeBytes: 1 }];
+      const [hinted] = (await log.read(extents, positionAt)).values();
+      // A write during the read is newer. An unrelated scan may have seen an older record.
+      if (!watch.isKnown) watch.last = hinted && isSameKey(hinted.key, key) ? hinted : undefined;
     } else {
       await unlessAborted(this.#scan(), signal);
     }
@@ -159,6 +176,12 @@ export class Lookups {
       }
     }
   }
+}
+
+function positionAt(cursor: RecordCursor): Position {
+  const { timestampMs: atMs, offset, valueStart, contentBytes } = cursor;
+  const key = Buffer.from(cursor.key() ?? []);
+  return { atMs, offset, key, sizeBytes: valueStart < 0 ? 0 : contentBytes };
 }
 
 /** Returns a 30-bit hash of the key. V8 stores integers of that size without a heap allocation. */

@@ -16,7 +16,7 @@ import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as limits from "../limits.ts";
 import { nextTurn } from "../options.ts";
 import type { Dependencies } from "../options.ts";
-import { type Found, Lookups, type Written } from "./lookups.ts";
+import { type Found, Lookups, type OffsetHint, type Written } from "./lookups.ts";
 import { decodeFloor, encodeFloor, isSchedule, isScheduleAt } from "./stored.ts";
 import { Windows } from "./windows.ts";
 
@@ -128,10 +128,11 @@ export class PendingLog implements AttachmentIndex {
     key: Uint8Array,
     part: "terms" | "whole",
     signal: AbortSignal | undefined,
+    hint?: OffsetHint,
   ): Promise<Found | undefined> {
     const watch = this.lookups.begin(key);
     try {
-      await this.lookups.locate(watch, "any", signal);
+      await this.lookups.locate(watch, hint ?? "any", signal);
       await watch.read(part);
       const { found, last } = watch;
       await this.untilCommitted(last?.offset ?? -1, signal);

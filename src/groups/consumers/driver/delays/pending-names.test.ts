@@ -6,6 +6,7 @@ import { later, released, send, SMALL } from "../testing/delays.ts";
 import { CALLER } from "../testing/jobs.ts";
 import { bytes, KEY, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { PendingLog } from "./pending-log.ts";
 
 const A = { id: "", jobId: "a" };
 const DELAYED = { jobId: "a", delayMs: 60_000 };
@@ -84,4 +85,45 @@ test("lists show the jobId, but not a header that imitates one", () =>
       records.map(({ jobId }) => jobId),
       ["a", undefined],
     );
+  }));
+
+test("a job with an id is found without a scan, even if it is not indexed", (t) =>
+  withRig(async (rig) => {
+    await rig.failOver(SMALL);
+    await send(
+      rig,
+      Array.from({ length: 20 }, () => later("earlier", { delayMs: 50_000 })),
+    );
+    const [{ receipt } = assert.fail()] = await send(rig, [later("job", DELAYED)]);
+    const { consumers } = rig;
+    const scans = t.mock.method(PendingLog.prototype, "scan");
+    assert.equal(await pendingOf(rig, A), "job");
+    assert.equal(await consumers.reschedule(KEY.topic, { ...A, delayMs: 70_000 }, CALLER), true);
+    assert.equal((await consumers.pending(KEY.topic, A, CALLER))?.atMs, rig.clock.now() + 70_000);
+    const byReceipt = { id: "", receipt };
+    const cancel = (): Promise<boolean> => consumers.tryCancel(KEY.topic, byReceipt, CALLER);
+    assert.deepEqual(await Promise.all([cancel(), cancel()]), [true, false]);
+    assert.equal(
+      await consumers.reschedule(KEY.topic, { ...byReceipt, delayMs: 0 }, CALLER),
+      false,
+    );
+    assert.equal(scans.mock.callCount(), 0);
+  }));
+
+test("a cancellation during the read of an unindexed job is not undone", (t) =>
+  withRig(async (rig) => {
+    await rig.failOver(SMALL);
+    await send(
+      rig,
+      Array.from({ length: 20 }, () => later("earlier", { delayMs: 50_000 })),
+    );
+    const [{ receipt } = assert.fail()] = await send(rig, [later("job", DELAYED)]);
+    const { mock } = t.mock.method(PendingLog.prototype, "read");
+    mock.mockImplementationOnce(async function (this: PendingLog, extents, decode) {
+      const found = await this.read(extents, decode);
+      await send(rig, [{ jobId: "a", cancel: true }]);
+      return found;
+    });
+    const move = { id: "", receipt, delayMs: 0 };
+    assert.equal(await rig.consumers.reschedule(KEY.topic, move, CALLER), false);
   }));

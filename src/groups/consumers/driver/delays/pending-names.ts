@@ -5,6 +5,7 @@ import type { References } from "../job-ids/references.ts";
 import { decodeDelayReceipt, pendingIdOf } from "../job-ids/tickets.ts";
 import type { JobName } from "../job-ids/tickets.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
+import type { OffsetHint } from "./lookups.ts";
 import { keyOf } from "./stored.ts";
 
 export interface PendingTarget {
@@ -12,6 +13,7 @@ export interface PendingTarget {
   readonly key: Uint8Array;
   /** The job that is meant. A change checks it again in its entry, so it never affects a later job with the same id. */
   readonly only?: JobName;
+  readonly hint?: OffsetHint;
 }
 
 /** Resolves with undefined if the `jobId` does not mean a delayed job. */
@@ -38,8 +40,12 @@ async function targetOfReceipt(
 ): Promise<PendingTarget> {
   const only = decodeDelayReceipt(receipt);
   await topic.rows?.loaded(signal);
-  const hasId = topic.rows?.named(only)?.holdsId === true;
-  return { topic, key: hasId ? keyOf(pendingIdOf(only)) : only.key, only };
+  if (topic.rows?.named(only)?.holdsId !== true) return { topic, key: only.key, only };
+  const hint = (): number | undefined => {
+    const row = topic.rows?.named(only);
+    return row?.stage === "delayed" ? row.offset : undefined;
+  };
+  return { topic, key: keyOf(pendingIdOf(only)), only, hint };
 }
 
 /** Whether the `jobId` of a delayed job has the hash `key`. False until the topic's rows are loaded. */
