@@ -53,8 +53,8 @@ const OWN_MIB = {
   /** The cache of records that are already encoded for responses, shared by readers that use the same wire format. */
   pageCacheBytes: [2, 6, 16, 64],
   /**
-   * Sets two separate limits on delayed records in memory. Each topic may load this many bytes of records that are due
-   * for delivery. In addition, all topics share one budget of this size for records that are being rescheduled.
+   * Sets three separate limits on delayed records in memory. Each topic may load this many bytes of records that are due
+   * for delivery. All topics share one budget of this size for rescheduling, and one for the read-ahead of lists.
    */
   delayedRecordBytes: [2, 8, 16, 16],
   /**

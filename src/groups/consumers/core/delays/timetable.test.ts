@@ -57,7 +57,7 @@ test("a page does not compare its start with every position", () => {
     },
   };
   assert.deepEqual(
-    table.from(start, 2).map(({ atMs }) => atMs),
+    table.earliest((_, count) => count < 2, start).map(({ atMs }) => atMs),
     [9_000, 9_001],
   );
   assert.ok(comparisons < 30, `${comparisons}`);

@@ -87,17 +87,15 @@ export class Timetable {
     return this.#isTrusted(position ?? NEVER) ? position : undefined;
   }
 
-  /** Returns positions in order of due time. Stops at the horizon, or when `isWanted` returns false. */
-  earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
+  /** Returns positions from `start` on, in order of due time. Stops at the horizon, or when `isWanted` returns false. */
+  earliest(
+    isWanted: (position: Position, count: number) => boolean,
+    start: Due = EARLIEST,
+  ): Position[] {
     return this.#positions.from(
-      EARLIEST,
+      start,
       (each, count) => this.#isTrusted(each) && isWanted(each, count),
     );
-  }
-
-  /** Returns up to `count` positions that are at or after `start` and before the horizon. */
-  from(start: Due, count: number): Position[] {
-    return this.#positions.from(start, (each, found) => found < count && this.#isTrusted(each));
   }
 
   /**

@@ -10,7 +10,7 @@ import { loadCron } from "./cron.ts";
 import { type EndingsHost, JobEndings } from "../job-ids/job-endings.ts";
 import type { JobRoom } from "../job-ids/job-room.ts";
 import { JobRows } from "../job-ids/job-rows.ts";
-import { FIRST, Listing } from "./listing.ts";
+import { FIRST, Listing, type ReadAheads } from "./listing.ts";
 import { mayNeedRepair, repairOf } from "./occurrences.ts";
 import { PendingLog } from "./pending-log.ts";
 import { decodePending } from "./stored.ts";
@@ -24,6 +24,7 @@ export interface DelayHost extends EndingsHost {
   readonly fetches: Semaphore;
   /** Limits the bulk cancellations and counts that have many pending records in memory. */
   readonly pages: Semaphore;
+  readonly readAheads: ReadAheads;
   readonly markerShares: Shares;
   /** The topic that stores the most `dedupeId` markers. */
   readonly largestByMarkers: DelayedTopic | undefined;
@@ -86,7 +87,7 @@ export class DelayedTopic {
     this.records = open(0, (change) => host.countPositions(change));
     this.markers = open(1, (change) => markerShares.add(owner, change));
     this.#logs = [this.records, this.markers];
-    this.listing = new Listing(this.records);
+    this.listing = new Listing(this.records, host.readAheads);
     this.counter = new DelayCounter(this.records, this.listing, host.pages, owner);
   }
 

@@ -3,6 +3,7 @@ import { recordBytes, rejected, Semaphore } from "#base";
 import type { DelayedRecord, DelayedRecords, ListPendingRequest, PendingPage } from "#base";
 import { isBefore, NEVER } from "#groups/consumers/core";
 import type { Due, Position, Timetable } from "#groups/consumers/core";
+import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../../base/limits.ts";
 import { jobIdOf } from "../job-ids/tickets.ts";
 import * as limits from "../limits.ts";
@@ -30,12 +31,17 @@ export function queryOf({ after, limit, schedules = false }: ListPendingRequest)
   };
 }
 
+/** The records that lists have read ahead, by the place at which each list continues. All topics share it. */
+export type ReadAheads = Map<string, Map<number, Pending>>;
+
 export class Listing {
   readonly #log: PendingLog;
+  readonly #readAheads: ReadAheads;
   readonly #scans = new Semaphore(1);
   #lastErasure: number | undefined;
 
-  constructor(log: PendingLog) {
+  constructor(log: PendingLog, readAheads: ReadAheads) {
+    this.#readAheads = readAheads;
     this.#log = log;
   }
 
@@ -57,7 +63,7 @@ export class Listing {
       scheduleCount: schedules.count,
       approximate: !table.isComplete || !schedules.isComplete,
       next: next === undefined ? "" : `${next.atMs}-${next.offset}`,
-      records: await this.#shown(positions),
+      records: await this.#shown(positions, query, next),
     };
   }
 
@@ -72,7 +78,7 @@ export class Listing {
     await this.prepare(signal);
     const positions: Position[] = [];
     const take = (from: Due, table: Timetable): Due => {
-      positions.push(...table.from(from, limit + 1 - positions.length));
+      positions.push(...table.earliest((_, count) => positions.length + count <= limit, from));
       this.#log.windows.markUsed(table, positions[limit] ?? table.horizon);
       return isBefore(from, table.horizon) ? table.horizon : from;
     };
@@ -91,6 +97,41 @@ export class Listing {
     const [next] = positions.splice(limit);
     await this.#log.untilCommitted(Math.max(...positions.map(({ offset }) => offset)), signal);
     return { positions, next };
+  }
+
+  /**
+   * Reads a page's records by offset. Records that are due together can each be in a different batch. From its second
+   * page on, a list therefore keeps the records of its next pages that are in the same batches.
+   */
+  async read(
+    positions: readonly Position[],
+    query?: PageQuery,
+    next?: Due,
+  ): Promise<Map<number, Pending>> {
+    const log = this.#log;
+    if (query === undefined || !isBefore(FIRST, query.from))
+      return log.read(positions, decodePending);
+    const all = this.#readAheads;
+    const placeOf = ({ offset }: Due): string => `${log.reader.topicId}-${offset}`;
+    const known = all.get(placeOf(query.from));
+    all.delete(placeOf(query.from));
+    let bytes = memoryPlan().delayedRecordBytes / limits.readAheadListsMax;
+    const fits = ({ sizeBytes }: Position): boolean =>
+      (bytes -= sizeBytes + limits.fetchedRecordBytes) >= 0;
+    const ahead = (next && this.#tableAt(next, query.onlySchedules)?.earliest(fits, next)) ?? [];
+    const isNew = ({ offset }: Due): boolean => known?.has(offset) !== true;
+    const found = await log.read(positions.filter(isNew), decodePending, ahead.filter(isNew));
+    const recordsAt = (wanted: readonly Position[]): Map<number, Pending> => {
+      const records = new Map<number, Pending>();
+      for (const { offset } of wanted) {
+        const pending = found.get(offset) ?? known?.get(offset);
+        if (pending !== undefined) records.set(offset, pending);
+      }
+      return records;
+    };
+    if (next !== undefined) all.set(placeOf(next), recordsAt(ahead));
+    for (const oldest of [...all.keys()].slice(0, -limits.readAheadListsMax)) all.delete(oldest);
+    return recordsAt(positions);
   }
 
   /** Whether a listed record is still pending. Undefined if its part of the index has been evicted since. */
@@ -118,11 +159,16 @@ export class Listing {
     log.account();
   }
 
-  async #shown(positions: readonly Position[]): Promise<DelayedRecord[]> {
-    const found = await this.#log.read(positions, (cursor) =>
-      shown(cursor.timestampMs, decodePending(cursor)),
-    );
-    return positions.flatMap(({ offset }) => found.get(offset) ?? []);
+  async #shown(
+    positions: readonly Position[],
+    query?: PageQuery,
+    next?: Due,
+  ): Promise<DelayedRecord[]> {
+    const found = await this.read(positions, query, next);
+    return positions.flatMap(({ atMs, offset }) => {
+      const pending = found.get(offset);
+      return pending === undefined ? [] : shown(atMs, pending);
+    });
   }
 }
 

@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Deferred } from "#base";
 import type { ListPendingRequest } from "#base";
+import * as limits from "../limits.ts";
 import { bytes, type Rig, textOf, withRig } from "../testing/rig.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
+import { DelayedTopics } from "./delayed-topics.ts";
 import { PendingLog } from "./pending-log.ts";
 
 const CALLER = { subject: "" };
@@ -110,4 +112,48 @@ test("an id that looks like the terms of a schedule is none", () =>
     await send(rig, [later(',"cron":', { id: '","cron":"', delayMs: 5 })]);
     await rig.failOver();
     assert.equal(await listed(rig, { schedules: true }), "");
+  }));
+
+test("later pages share the reads of earlier ones, and still see changes", (t) =>
+  withRig(async (rig) => {
+    await fill(rig);
+    await rig.failOver({});
+    let after = "";
+    const page = async (): Promise<string> => {
+      const { records, next } = await rig.consumers.pendingPage("orders", { after, limit: 2 });
+      after = next;
+      return records.map(({ value }) => value).join(" ");
+    };
+    assert.deepEqual([await page(), await page()], ["1 2", "3 4"]);
+    const reads = t.mock.method(storeOf(rig), "read");
+    await send(rig, [{ id: "7", cancel: true }, later("new", { id: "11", delayMs: 11 })]);
+    assert.deepEqual([await page(), reads.mock.callCount()], ["6 8", 0]);
+    assert.deepEqual([await page(), reads.mock.callCount()], ["9 new", 1]);
+  }));
+
+test("a list is complete if neighbouring records are in different batches", () =>
+  withRig(async (rig) => {
+    const ids = Array.from({ length: 30 }, (_, at) => at + 1);
+    for (const batch of [3, 0, 4, 1, 2]) {
+      const own = ids.filter((id) => id % 5 === batch);
+      await send(
+        rig,
+        own.map((id) => later("", { id: `${id}`, atMs: 86_400_000 + id })),
+      );
+    }
+    for (const limit of [1, 2, 7]) assert.equal(await listed(rig, { limit }), ids.join(" "));
+  }));
+
+test("only a few lists keep records for their next pages, and not for long", (t) =>
+  withRig(async (rig) => {
+    await fill(rig);
+    await rig.failOver({});
+    const finds = t.mock.method(DelayedTopics.prototype, "find");
+    for (let limit = 1; limit <= 2 * limits.readAheadListsMax; limit++) {
+      await rig.consumers.pendingPage("orders", { after: "1-0", limit });
+    }
+    const { readAheads } = finds.mock.calls[0]?.this as DelayedTopics;
+    assert.equal(readAheads.size, limits.readAheadListsMax);
+    for (let sweeps = 0; sweeps < 2; sweeps++) await rig.pass(limits.consumerSweepMs);
+    assert.equal(readAheads.size, 0);
   }));

@@ -172,25 +172,27 @@ export class PendingLog implements AttachmentIndex {
 
   /**
    * Reads committed records by offset, omitting erased and compacted ones. They are read in log order, so records that
-   * are due together can share a read.
+   * are due together can share a read. The `optional` ones are included if they need no further read.
    */
   async read<T>(
     extents: readonly Extent[],
     decode: (cursor: RecordCursor) => T,
+    optional: readonly Extent[] = [],
   ): Promise<Map<number, T>> {
     const found = new Map<number, T>();
     const sorted = extents.toSorted((a, b) => a.offset - b.offset);
-    const offsetAt = (at: number): number => sorted[at]?.offset ?? Infinity;
+    const offsets = Float64Array.from([...extents, ...optional], ({ offset }) => offset).sort();
     const cursor = new RecordCursor();
-    for (let at = 0; at < sorted.length;) {
+    for (let at = 0, next = 0; at < sorted.length;) {
       if (at > 0) await this.nextTurn();
-      for (const batch of await readBatches(this.#options, offsetAt(at), spanBytes(sorted, at))) {
+      const { offset: from } = sorted[at] as Extent;
+      for (const batch of await readBatches(this.#options, from, spanBytes(sorted, at))) {
         const end = batchEndOffset(batch);
-        const hasRecords = !isEmptiedBatch(batch);
-        if (hasRecords) cursor.open(batch);
-        for (; offsetAt(at) < end; at++) {
-          const offset = offsetAt(at);
-          if (hasRecords && cursor.offset < offset) {
+        while ((sorted[at]?.offset ?? end) < end) at++;
+        if (isEmptiedBatch(batch)) continue;
+        for (cursor.open(batch); (offsets[next] ?? end) < end; next++) {
+          const offset = offsets[next] as number;
+          if (cursor.offset < offset) {
             cursor.skipTo(offset);
             cursor.next();
           }

@@ -104,7 +104,8 @@ export class References {
     const page = positions.filter(
       ({ sizeBytes }, at) => (bytes += sizeBytes) <= bytesMax || at === 0,
     );
-    const found = await topic.records.read(page, decodePending);
+    const next = positions[page.length] ?? nextPage;
+    const found = await topic.listing.read(page, query, next);
     const jobs = page.flatMap(({ key, atMs, offset }): PendingJob[] => {
       const pending = found.get(offset);
       if (pending === undefined || pending.terms.cron !== undefined) return [];
@@ -112,7 +113,6 @@ export class References {
       const receipt = receiptOf(nameOfPending(key, terms));
       return [{ atMs, receipt, jobId: jobIdOf(pending), partition: terms.partition, record }];
     });
-    const next = positions[page.length] ?? nextPage;
     return { jobs, next: next === undefined ? "" : `${next.atMs}-${next.offset}` };
   }
 }
