@@ -99,6 +99,19 @@ export class Listing {
     return { positions, next };
   }
 
+  /** The first of a page's positions: as many as have at most `bytesMax`, and need a bounded number of reads. */
+  affordable(positions: readonly Position[], { from }: PageQuery, bytesMax: number): Position[] {
+    const known = this.#readAheads.get(this.#placeOf(from));
+    const reads = new Set<number>();
+    let bytes = 0;
+    return positions.filter(({ offset, sizeBytes }, at) => {
+      if (known?.has(offset) !== true) reads.add(Math.floor(offset / limits.delayReadOffsets));
+      return (
+        ((bytes += sizeBytes) <= bytesMax && reads.size <= limits.delayPageReadsMax) || at === 0
+      );
+    });
+  }
+
   /**
    * Reads a page's records by offset. Records that are due together can each be in a different batch. From its second
    * page on, a list therefore keeps the records of its next pages that are in the same batches.
@@ -112,9 +125,8 @@ export class Listing {
     if (query === undefined || !isBefore(FIRST, query.from))
       return log.read(positions, decodePending);
     const all = this.#readAheads;
-    const placeOf = ({ offset }: Due): string => `${log.reader.topicId}-${offset}`;
-    const known = all.get(placeOf(query.from));
-    all.delete(placeOf(query.from));
+    const known = all.get(this.#placeOf(query.from));
+    all.delete(this.#placeOf(query.from));
     let bytes = memoryPlan().delayedRecordBytes / limits.readAheadListsMax;
     const fits = ({ sizeBytes }: Position): boolean =>
       (bytes -= sizeBytes + limits.fetchedRecordBytes) >= 0;
@@ -129,7 +141,7 @@ export class Listing {
       }
       return records;
     };
-    if (next !== undefined) all.set(placeOf(next), recordsAt(ahead));
+    if (next !== undefined) all.set(this.#placeOf(next), recordsAt(ahead));
     for (const oldest of [...all.keys()].slice(0, -limits.readAheadListsMax)) all.delete(oldest);
     return recordsAt(positions);
   }
@@ -139,6 +151,10 @@ export class Listing {
     const { key, offset } = position;
     const table = this.#tableAt(position, false);
     return table && table.get(key)?.offset === offset && !this.#log.reader.isErased(offset);
+  }
+
+  #placeOf({ offset }: Due): string {
+    return `${this.#log.reader.topicId}-${offset}`;
   }
 
   /** Returns an in-memory timetable that can serve a page starting at `from`, or undefined if a scan is needed. */

@@ -6,6 +6,7 @@ import * as limits from "../limits.ts";
 import { bytes, type Rig, textOf, withRig } from "../testing/rig.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { DelayedTopics } from "./delayed-topics.ts";
+import { FIRST, Listing, type ReadAheads } from "./listing.ts";
 import { PendingLog } from "./pending-log.ts";
 
 const CALLER = { subject: "" };
@@ -142,6 +143,26 @@ test("a list is complete if neighbouring records are in different batches", () =
       );
     }
     for (const limit of [1, 2, 7]) assert.equal(await listed(rig, { limit }), ids.join(" "));
+  }));
+
+test("a page of jobs ends early if its records are far apart, unless they have been read", () =>
+  withRig(async (rig) => {
+    await send(rig, [later("", { delayMs: 5 })]);
+    const reader = storeOf(rig);
+    const positions = Array.from({ length: 100 }, (_, at) => {
+      return { atMs: at, offset: at * limits.delayReadOffsets, key: bytes(""), sizeBytes: 1 };
+    });
+    const query = { from: FIRST, limit: 100, onlySchedules: false };
+    const readAheads: ReadAheads = new Map();
+    const listing = new Listing({ reader } as PendingLog, readAheads);
+    assert.equal(listing.affordable(positions, query, 100).length, limits.delayPageReadsMax);
+    const pending = { terms: { id: "" }, record: { value: null } };
+    readAheads.set(
+      `${reader.topicId}-0`,
+      new Map(positions.map(({ offset }) => [offset, pending])),
+    );
+    assert.equal(listing.affordable(positions, query, 100).length, 100);
+    assert.equal(listing.affordable(positions, query, 0).length, 1);
   }));
 
 test("only a few lists keep records for their next pages, and not for long", (t) =>

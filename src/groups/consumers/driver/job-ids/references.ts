@@ -100,10 +100,7 @@ export class References {
     const topic = this.#topics.find(name);
     if (topic === undefined) return { jobs: [], next: "" };
     const { positions, next: nextPage } = await topic.listing.positions(query, signal);
-    let bytes = 0;
-    const page = positions.filter(
-      ({ sizeBytes }, at) => (bytes += sizeBytes) <= bytesMax || at === 0,
-    );
+    const page = topic.listing.affordable(positions, query, bytesMax);
     const next = positions[page.length] ?? nextPage;
     const found = await topic.listing.read(page, query, next);
     const jobs = page.flatMap(({ key, atMs, offset }): PendingJob[] => {
