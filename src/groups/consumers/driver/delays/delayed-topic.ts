@@ -5,7 +5,6 @@ import { memoryPlan } from "#memory";
 import { failureOf, findPartition } from "#server/service";
 import * as limits from "../limits.ts";
 import { roomIn } from "../options.ts";
-import { DelayCounter } from "./counter.ts";
 import { loadCron } from "./cron.ts";
 import { type EndingsHost, JobEndings } from "../job-ids/job-endings.ts";
 import type { JobRoom } from "../job-ids/job-room.ts";
@@ -22,7 +21,7 @@ export interface DelayHost extends EndingsHost {
   readonly reads: Semaphore;
   /** Limits how many topics can have their due records loaded in memory at the same time. */
   readonly fetches: Semaphore;
-  /** Limits the bulk cancellations and counts that have many pending records in memory. */
+  /** Limits the bulk cancellations that have many pending records in memory. */
   readonly pages: Semaphore;
   readonly readAheads: ReadAheads;
   readonly markerShares: Shares;
@@ -53,7 +52,6 @@ export class DelayedTopic {
   readonly records: PendingLog;
   readonly markers: PendingLog;
   readonly listing: Listing;
-  readonly counter: DelayCounter;
   /**
    * Due records that have been read into memory, earliest first. Once the queue is empty, call `advance` to read more.
    */
@@ -88,7 +86,6 @@ export class DelayedTopic {
     this.markers = open(1, (change) => markerShares.add(owner, change));
     this.#logs = [this.records, this.markers];
     this.listing = new Listing(this.records, host.readAheads);
-    this.counter = new DelayCounter(this.records, this.listing, host.pages, owner);
   }
 
   /** Undefined until the internal topic has a partition for job rows. */

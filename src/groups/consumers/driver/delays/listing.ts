@@ -55,6 +55,12 @@ export class Listing {
     return { count, approximate: !isComplete, records: await this.#shown(committed) };
   }
 
+  /** Returns a function that counts the records without the schedules. Call it while no entry is in flight. */
+  async counter(signal: AbortSignal | undefined): Promise<() => number> {
+    await this.prepare(signal);
+    return () => Math.max(0, Math.round(this.#log.table.count - this.#log.schedules.count));
+  }
+
   async page(query: PageQuery, signal: AbortSignal | undefined): Promise<PendingPage> {
     const { positions, next } = await this.positions(query, signal);
     const { table, schedules } = this.#log;

@@ -118,10 +118,15 @@ for (const [name, options] of Object.entries({ all: {}, "only some": FEW })) {
       const [first] = await send(rig, [...delayed(20), ...delayed(20, "j"), ...schedules]);
       for (let count = 0; count < 3; count++) await send(rig, delayed(name === "all" ? 0 : 700));
       const count = name === "all" ? 40 : 2_140;
-      assert.deepEqual(await countsOf(rig), { delayed: count });
+      const assertCount = async (exact: number): Promise<void> => {
+        const counts = await (await rig.consumers.jobs()).counts(KEY, CALLER);
+        const errorMax = name === "all" ? 0 : exact / 10;
+        assert.ok(Math.abs(counts.delayed - exact) <= errorMax, `${counts.delayed}`);
+      };
+      await assertCount(count);
       await send(rig, [{ id: first?.id ?? "", cancel: true }]);
       await rig.failOver(options);
-      assert.deepEqual(await countsOf(rig), { delayed: count - 1 });
+      await assertCount(count - 1);
       assert.equal(await cancel(rig, "delayed"), count - 1);
       assert.deepEqual(await countsOf(rig), {});
       assert.equal((await rig.consumers.delayed(KEY.topic)).count, 2);

@@ -14,7 +14,7 @@ export async function jobCountsOf(
   key: ConsumerKey,
   signal: AbortSignal | undefined,
 ): Promise<JobCountsResponse> {
-  const countDelayed = await host.delays.topics.find(key.topic)?.counter.prepare(signal);
+  const countDelayed = await host.delays.topics.find(key.topic)?.listing.counter(signal);
   // Both counts are taken between two entries, so a job that is being released is counted once.
   return host.whenCommitted(() => {
     const counts = countsInGroup(host.groups, key);
