@@ -1,6 +1,7 @@
 /** Lists a topic's pending records in pages, ordered by due time. */
 import { recordBytes, rejected, Semaphore } from "#base";
 import type { DelayedRecord, DelayedRecords, ListPendingRequest, PendingPage } from "#base";
+import type { RecordCursor } from "#base";
 import { isBefore, NEVER } from "#groups/consumers/core";
 import type { Due, Position, Timetable } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
@@ -10,7 +11,6 @@ import * as limits from "../limits.ts";
 import { previewOf } from "../preview.ts";
 import type { PendingLog } from "./pending-log.ts";
 import { decodePending } from "./stored.ts";
-import type { Pending } from "./stored.ts";
 
 export const FIRST: Due = { atMs: 0, offset: 0 };
 
@@ -32,7 +32,7 @@ export function queryOf({ after, limit, schedules = false }: ListPendingRequest)
 }
 
 /** The records that lists have read ahead, by the place at which each list continues. All topics share it. */
-export type ReadAheads = Map<string, Map<number, Pending>>;
+export type ReadAheads = Map<string, { decode: unknown; records: Map<number, unknown> }>;
 
 export class Listing {
   readonly #log: PendingLog;
@@ -52,7 +52,8 @@ export class Listing {
     const { count, isComplete } = log.table;
     const positions = log.table.earliest((_, listed) => listed < limits.delayedListedMax);
     const committed = positions.filter(({ offset }) => offset < log.reader.highWatermark);
-    return { count, approximate: !isComplete, records: await this.#shown(committed) };
+    const records = inOrder(committed, await log.read(committed, shown));
+    return { count, approximate: !isComplete, records };
   }
 
   /** Returns a function that counts the records without the schedules. Call it while no entry is in flight. */
@@ -69,7 +70,7 @@ export class Listing {
       scheduleCount: schedules.count,
       approximate: !table.isComplete || !schedules.isComplete,
       next: next === undefined ? "" : `${next.atMs}-${next.offset}`,
-      records: await this.#shown(positions, query, next),
+      records: inOrder(positions, await this.read(positions, shown, query, next)),
     };
   }
 
@@ -107,7 +108,7 @@ export class Listing {
 
   /** The first of a page's positions: as many as have at most `bytesMax`, and need a bounded number of reads. */
   affordable(positions: readonly Position[], { from }: PageQuery, bytesMax: number): Position[] {
-    const known = this.#readAheads.get(this.#placeOf(from));
+    const known = this.#readAheads.get(this.#placeOf(from))?.records;
     const reads = new Set<number>();
     let bytes = 0;
     return positions.filter(({ offset, sizeBytes }, at) => {
@@ -122,34 +123,29 @@ export class Listing {
    * Reads a page's records by offset. Records that are due together can each be in a different batch. From its second
    * page on, a list therefore keeps the records of its next pages that are in the same batches.
    */
-  async read(
+  async read<T>(
     positions: readonly Position[],
-    query?: PageQuery,
-    next?: Due,
-  ): Promise<Map<number, Pending>> {
-    const log = this.#log;
-    if (query === undefined || !isBefore(FIRST, query.from))
-      return log.read(positions, decodePending);
+    decode: (cursor: RecordCursor) => T,
+    { from, onlySchedules }: PageQuery,
+    next: Due | undefined,
+  ): Promise<Map<number, T>> {
+    if (!isBefore(FIRST, from)) return this.#log.read(positions, decode);
     const all = this.#readAheads;
-    const known = all.get(this.#placeOf(query.from));
-    all.delete(this.#placeOf(query.from));
+    const before = all.get(this.#placeOf(from));
+    all.delete(this.#placeOf(from));
+    const known = before?.decode === decode ? before.records : new Map<number, unknown>();
     let bytes = memoryPlan().delayedRecordBytes / limits.readAheadListsMax;
     const fits = ({ sizeBytes }: Position): boolean =>
       (bytes -= sizeBytes + limits.fetchedRecordBytes) >= 0;
-    const ahead = (next && this.#tableAt(next, query.onlySchedules)?.earliest(fits, next)) ?? [];
-    const isNew = ({ offset }: Due): boolean => known?.has(offset) !== true;
-    const found = await log.read(positions.filter(isNew), decodePending, ahead.filter(isNew));
-    const recordsAt = (wanted: readonly Position[]): Map<number, Pending> => {
-      const records = new Map<number, Pending>();
-      for (const { offset } of wanted) {
-        const pending = found.get(offset) ?? known?.get(offset);
-        if (pending !== undefined) records.set(offset, pending);
-      }
-      return records;
-    };
-    if (next !== undefined) all.set(this.#placeOf(next), recordsAt(ahead));
+    const ahead = (next && this.#tableAt(next, onlySchedules)?.earliest(fits, next)) ?? [];
+    const isNew = ({ offset }: Due): boolean => !known.has(offset);
+    const records = await this.#log.read(positions.filter(isNew), decode, ahead.filter(isNew));
+    for (const { offset } of [...positions, ...ahead]) {
+      if (known.has(offset)) records.set(offset, known.get(offset) as T);
+    }
+    if (next !== undefined) all.set(this.#placeOf(next), { decode, records });
     for (const oldest of [...all.keys()].slice(0, -limits.readAheadListsMax)) all.delete(oldest);
-    return recordsAt(positions);
+    return records;
   }
 
   /** Whether a listed record is still pending. Undefined if its part of the index has been evicted since. */
@@ -180,21 +176,15 @@ export class Listing {
     for (const table of log.tables) table.dropErased((at) => reader.isErased(at));
     log.account();
   }
-
-  async #shown(
-    positions: readonly Position[],
-    query?: PageQuery,
-    next?: Due,
-  ): Promise<DelayedRecord[]> {
-    const found = await this.read(positions, query, next);
-    return positions.flatMap(({ atMs, offset }) => {
-      const pending = found.get(offset);
-      return pending === undefined ? [] : shown(atMs, pending);
-    });
-  }
 }
 
-function shown(atMs: number, pending: Pending): DelayedRecord {
+function inOrder<T>(positions: readonly Position[], found: Map<number, T>): T[] {
+  return positions.flatMap(({ offset }) => found.get(offset) ?? []);
+}
+
+function shown(cursor: RecordCursor): DelayedRecord {
+  const atMs = cursor.timestampMs;
+  const pending = decodePending(cursor);
   const { terms, record } = pending;
   const { id, cron = "", timeZone = "", problem = "", overlap } = terms;
   const jobId = jobIdOf(pending);

@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import { bytes, type Rig, textOf, withRig } from "../testing/rig.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { DelayedTopics } from "./delayed-topics.ts";
-import { FIRST, Listing, type ReadAheads } from "./listing.ts";
+import { FIRST, Listing, queryOf, type ReadAheads } from "./listing.ts";
 import { PendingLog } from "./pending-log.ts";
 
 const CALLER = { subject: "" };
@@ -156,13 +156,25 @@ test("a page of jobs ends early if its records are far apart, unless they have b
     const readAheads: ReadAheads = new Map();
     const listing = new Listing({ reader } as PendingLog, readAheads);
     assert.equal(listing.affordable(positions, query, 100).length, limits.delayPageReadsMax);
-    const pending = { terms: { id: "" }, record: { value: null } };
-    readAheads.set(
-      `${reader.topicId}-0`,
-      new Map(positions.map(({ offset }) => [offset, pending])),
-    );
+    const records = new Map(positions.map(({ offset }) => [offset, ""]));
+    readAheads.set(`${reader.topicId}-0`, { decode: undefined, records });
     assert.equal(listing.affordable(positions, query, 100).length, 100);
     assert.equal(listing.affordable(positions, query, 0).length, 1);
+  }));
+
+test("a list of jobs does not get the previews that a list of records has read ahead", (t) =>
+  withRig(async (rig) => {
+    await fill(rig);
+    await rig.failOver({});
+    const finds = t.mock.method(DelayedTopics.prototype, "find");
+    const { next: after } = await rig.consumers.pendingPage("orders", { after: "1-0", limit: 1 });
+    const { listing } = finds.mock.calls[0]?.result ?? assert.fail();
+    const query = queryOf({ after, limit: 1 });
+    const { positions, next } = await listing.positions(query);
+    assert.deepEqual(
+      [...(await listing.read(positions, () => "own", query, next)).values()].slice(0, 1),
+      ["own"],
+    );
   }));
 
 test("only a few lists keep records for their next pages, and not for long", (t) =>

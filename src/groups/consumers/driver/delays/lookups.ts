@@ -130,7 +130,8 @@ export class Lookups {
       const extents = offset === undefined ? [] : [{ offset, sizeBytes: 1 }];
       const [hinted] = (await log.read(extents, positionAt)).values();
       // A write during the read is newer. An unrelated scan may have seen an older record.
-      if (!watch.isKnown) watch.last = hinted && isSameKey(hinted.key, key) ? hinted : undefined;
+      if (watch.isKnown as boolean) return;
+      watch.last = hinted && isSameKey(hinted.key, key) ? hinted : undefined;
     } else {
       await unlessAborted(this.#scan(), signal);
     }

@@ -102,7 +102,7 @@ export class References {
     const { positions, next: nextPage } = await topic.listing.positions(query, signal);
     const page = topic.listing.affordable(positions, query, bytesMax);
     const next = positions[page.length] ?? nextPage;
-    const found = await topic.listing.read(page, query, next);
+    const found = await topic.listing.read(page, decodePending, query, next);
     const jobs = page.flatMap(({ key, atMs, offset }): PendingJob[] => {
       const pending = found.get(offset);
       if (pending === undefined || pending.terms.cron !== undefined) return [];
