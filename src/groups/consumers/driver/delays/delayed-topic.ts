@@ -79,7 +79,9 @@ export class DelayedTopic {
       const reader = findPartition(deps.topics, { topic, partition });
       const unsubscribe = reader.onCommit(() => this.advance());
       this.#closing.signal.addEventListener("abort", unsubscribe);
-      return new PendingLog({ deps, reader, reads, owner, signal: this.#closing.signal, onResize });
+      const { signal } = this.#closing;
+      const firstScanMax = partition === 0 ? limits.firstScanPositionsMax : Infinity;
+      return new PendingLog({ deps, reader, reads, owner, signal, onResize, firstScanMax });
     };
     this.source = source;
     this.records = open(0, (change) => host.countPositions(change));

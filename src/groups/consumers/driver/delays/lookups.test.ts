@@ -190,3 +190,24 @@ test("only a few lists keep records for their next pages, and not for long", (t)
     for (let sweeps = 0; sweeps < 2; sweeps++) await rig.pass(limits.consumerSweepMs);
     assert.equal(readAheads.size, 0);
   }));
+
+test("a new leader releases records before it has indexed all, and counts them afterwards", (t) =>
+  withRig(async (rig) => {
+    const count = 1_000 * Math.ceil((limits.firstScanPositionsMax + 1) / 1_000);
+    const far = Array.from({ length: 1_000 }, () => later("", { delayMs: 3_600_000 }));
+    for (let sent = 0; sent < count; sent += far.length) await send(rig, far);
+    await send(rig, [later("due", { delayMs: 60_000 })]);
+    const resumed = new Deferred<void>();
+    const { mock } = t.mock.method(PendingLog.prototype, "scan");
+    mock.mockImplementationOnce(async function (this: PendingLog, visit) {
+      await resumed.promise;
+      await this.scan(visit);
+    }, 1);
+    await rig.failOver();
+    const page = rig.consumers.pendingPage("orders", { limit: 1 });
+    rig.clock.advance(60_000);
+    assert.equal(await released(rig, 1), "due");
+    resumed.resolve();
+    const { count: counted, approximate } = await page;
+    assert.deepEqual([counted, approximate, mock.callCount() > 1], [count, false, true]);
+  }));

@@ -32,6 +32,7 @@ export interface ReadOptions {
 export interface PendingLogOptions extends ReadOptions {
   /** Called with the difference whenever the number of records indexed in memory changes. */
   readonly onResize: (change: number) => void;
+  readonly firstScanMax: number;
 }
 
 type Extent = Pick<Position, "offset" | "sizeBytes">;
@@ -65,6 +66,7 @@ export class PendingLog implements AttachmentIndex {
   hasScanned = false;
   readonly #options: PendingLogOptions;
   #next = 0;
+  #scans = 0;
   #countedSize = 0;
   #loaded = new Deferred<void>();
 
@@ -147,7 +149,9 @@ export class PendingLog implements AttachmentIndex {
   }
 
   get needsLoad(): boolean {
-    return !this.isOpen || this.table.needsScan(this.#options.deps.delayLimits.positionsMin / 2);
+    return (
+      !this.hasScanned || this.table.needsScan(this.#options.deps.delayLimits.positionsMin / 2)
+    );
   }
 
   /** The first call reads the floor record (see `isOpen`). Each later call scans the partition to refill `table`. */
@@ -245,15 +249,20 @@ export class PendingLog implements AttachmentIndex {
   async #refill(): Promise<void> {
     const { table } = this;
     const schedules = this.hasScanned ? undefined : this.schedules;
+    // Releases wait for a leader's first scan, so it sorts only the earliest records. Other calls wait for the second.
+    const sizeMax = this.#scans++ === 0 ? this.#options.firstScanMax : Infinity;
+    let isPartial = false;
     table.beginScan();
     schedules?.beginScan();
     await this.scan((position, hasCron) => {
       table.scan(position);
+      isPartial ||= table.size > sizeMax;
+      if (table.size > sizeMax) table.shrink();
       schedules?.scan(position, hasCron);
     });
     table.endScan();
     schedules?.endScan();
-    this.hasScanned = true;
+    this.hasScanned = !(isPartial as boolean);
   }
 }
 
