@@ -1,5 +1,5 @@
 import { assert, decodeBatch, delayedTopicOf, ProglogError } from "../../src/base/index.ts";
-import type { ScheduleChange } from "../../src/base/index.ts";
+import type { DecodedRecord, ScheduleChange } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { CommittedLog, type Partition } from "../consumers/log.ts";
 import { failure } from "../consumers/server.ts";
@@ -263,7 +263,7 @@ class DelayRun {
   #erase(): void {
     const { leader } = this.#servers;
     const [store] = this.#anyStore();
-    const pending = store && recordsOf(store).filter(({ headers }) => headers.length > 0);
+    const pending = store && recordsOf(store).filter(isPending);
     const record = pending?.at(-1 - this.#stage.below(5));
     if (leader === undefined || store === undefined || record === undefined) return;
     const sent = this.#checker.sent[numberIn(record.value)] as Sent;
@@ -271,7 +271,7 @@ class DelayRun {
     sent.isErased = true;
     const eraseCopies = (): void => {
       const copies = recordsOf(store).filter(
-        ({ headers, value }) => headers.length > 0 && numberIn(value) === sent.number,
+        (each) => isPending(each) && numberIn(each.value) === sent.number,
       );
       if (copies.length === 0) sent.isEnded = true;
       if (copies.length === 0 || this.#servers.leader !== leader) return;
@@ -285,4 +285,9 @@ class DelayRun {
 
 function numberIn(value: Uint8Array | null): number {
   return Number(Buffer.from(value ?? []).toString());
+}
+
+/** The tombstone of a release has a header too. */
+function isPending({ headers, value }: DecodedRecord): boolean {
+  return headers.length > 0 && value !== null;
 }
