@@ -4,7 +4,7 @@ import type { Mistake } from "./bug.ts";
 export const QUEUE_BUGS: readonly Mistake[] = [
   {
     name: "retention-ignores-lanes",
-    file: "src/groups/consumers/driver/progress.ts",
+    file: "src/groups/consumers/driver/admin/descriptions.ts",
     find: "offset: source === undefined ? 0 : lowestOf(source) }",
     replace: "offset: source?.cursor ?? 0 }",
     why: "retention deletes a retrying or postponed record",

@@ -30,7 +30,7 @@ export interface TestSeam {
 
 export interface TestControls {
   readonly replica: Replica;
-  readonly consumers: Pick<Consumers, "activity" | "clear" | "followClock" | "noteEndedJobs">;
+  readonly consumers: Pick<Consumers, "activity" | "clear" | "followClock">;
   readonly topics: Topics;
   /** Undefined without a Kafka port. */
   readonly coordinator: Coordinator | undefined;

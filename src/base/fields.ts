@@ -190,7 +190,11 @@ export class FieldReader {
 
   /** Like `bytes`, but without a copy. */
   bytesAsView(): Uint8Array {
-    const length = this.u32();
+    return this.rawAsView(this.u32());
+  }
+
+  /** The next `length` bytes, without a copy. */
+  rawAsView(length: number): Uint8Array {
     const at = this.#skip(length);
     return this.#bytes.subarray(at, at + length);
   }

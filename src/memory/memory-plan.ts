@@ -57,11 +57,6 @@ const OWN_MIB = {
    * for delivery. All topics share one budget of this size for rescheduling, and one for the read-ahead of lists.
    */
   delayedRecordBytes: [2, 8, 16, 16],
-  /**
-   * The dead-letter indexes of all consumer groups. An evicted index is read again when needed. The budget must hold
-   * the largest index of one group, which takes 8 MB.
-   */
-  letterIndexBytes: [8, 12, 16, 64],
   /** Workers' outputs that wait for disk space or for a topic's backlog to shrink. */
   waitingOutputBytes: [8, 24, 64, 128],
   /** Each of the three queues of tokens that are not verified yet. */
@@ -148,10 +143,12 @@ const METERED_MIB = {
 
 const COUNTS = {
   /**
-   * How many jobs the leader can find by id or receipt, at about 116 bytes each. It limits only new ids: a leader with
+   * The rows of the job table, at about 160 bytes each, and its spans. It limits only new ids: a leader with
    * less memory than its predecessor still loads all unfinished ones.
    */
   jobRows: [150_000, 500_000, 1_200_000, 2_000_000],
+  /** How many keys of one group can be running, or have records behind a held job. Each takes about 700 bytes. */
+  groupLanes: [20_000, 50_000, 100_000, 150_000],
   /**
    * How many delayed records the leader indexes, at about 56 bytes each. Finding or listing further ones takes a scan.
    */

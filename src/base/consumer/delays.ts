@@ -14,9 +14,6 @@ import { utf8Length } from "../utf8.ts";
 /** The header in which the server stores a job's id. A client that sets it does not claim the id. */
 export const JOB_ID_HEADER = "proglog-job-id";
 
-/** The partition for job ids in an internal topic of delayed records. */
-export const JOB_ROWS_PARTITION = 2;
-
 /**
  * `Intl` takes `BST` for Bangladesh time, and `EST` for a zone without daylight saving time. The exceptions are also
  * unambiguous names of IANA time zones.

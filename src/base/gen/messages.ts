@@ -1559,6 +1559,8 @@ export interface WorkSettings {
   readonly ratePerSecond?: number | undefined;
   /** The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as one. */
   readonly groupConcurrency?: number | undefined;
+  /** Marks the group as that of a queue. It then has the topic's job ids, and keeps its progress if it is deleted. */
+  readonly queue?: boolean | undefined;
 }
 
 export interface WorkRequest {

@@ -204,7 +204,7 @@ export class Waits {
     const { clock } = this.#replicas;
     for (let rest = first; clock.now() < endMs;) {
       const atMs = Math.min(endMs, Math.max(Math.ceil(rest.nextAtMs), clock.now() + 1));
-      if (clock.isManual) await rest.leader.consumers.noteEndedJobs(atMs);
+
       // Apply retention first: a record that expires before its next attempt must not be retried.
       clock.holdAt(atMs - 1);
       await applyRetention(rest.leader);

@@ -23,7 +23,7 @@ import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 
 /** Has an entry for each lane whose record the client may read. */
-type LaneKeys = ReadonlyMap<GroupLane, string | undefined>;
+type LaneKeys = ReadonlyMap<GroupLane, Pick<GroupLane, "key" | "error">>;
 
 /**
  * Handles admin commands for native consumer groups. Each pair of group name and topic is a separate group, and
@@ -218,11 +218,25 @@ export class ConsumerSource implements GroupSource {
       group.lanes.flatMap((lane) => {
         const { partition, offset, redriven } = lane;
         const topic = redriven ? group.deadTopic : group.topic;
-        return mayConsume(topic) ? { lane, topic, partition, offset } : [];
+        return mayConsume(topic) ? { group, lane, topic, partition, offset } : [];
       }),
     );
     const keys = await this.#table.keysAt(readable, sender);
-    return new Map(readable.map(({ lane }, at) => [lane, keys[at] ?? undefined]));
+    const errors = new Map<GroupLane, string>();
+    for (const group of groups) {
+      const own = readable.filter((each) => each.group === group);
+      const texts = await this.#table.errorsAt(group, own, sender);
+      own.forEach(({ lane }, at) => errors.set(lane, texts[at] ?? ""));
+    }
+    return new Map(
+      readable.map(({ lane }, at) => [
+        lane,
+        {
+          error: lane.error || (errors.get(lane) ?? ""),
+          ...(keys[at] !== null && { key: keys[at] }),
+        },
+      ]),
+    );
   }
 
   #positionOf(
@@ -319,9 +333,7 @@ function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBud
   const settled = budget.take(group.settled, () => []);
   const named = group.lanes.map((lane): GroupLane => {
     // A handler's error can quote the record.
-    if (!keys.has(lane)) return { ...lane, error: "" };
-    const key = keys.get(lane);
-    return key === undefined ? lane : { ...lane, key };
+    return { ...lane, error: "", ...keys.get(lane) };
   });
   // If the response is too large, omit workers before lanes, because the lanes show why the group is stuck.
   const lanes = budget.take(named, ({ worker, error, key = null }) => [worker, error, key]);

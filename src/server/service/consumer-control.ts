@@ -129,6 +129,8 @@ export interface ConsumerTable {
    * cannot be read quickly.
    */
   keysAt(lanes: readonly LanePosition[], sender: Sharer): Promise<(string | null)[]>;
+  /** Reads the errors that `describe` does not have in memory. An error that cannot be read quickly is empty. */
+  errorsAt(key: ConsumerKey, lanes: readonly LanePosition[], sender: Sharer): Promise<string[]>;
   /**
    * Resets the group's offsets. Both `reset` and `delete` reject with `GROUP_IN_USE` while a worker of the group holds
    * a lease or is polling.

@@ -26,7 +26,7 @@ import { ClusterClient } from "../../../src/clients/node/index.ts";
 import { forwardedLongPollsMax } from "../../../src/cluster/transport/limits.ts";
 import { CALLER } from "../../../src/groups/consumers/driver/testing/jobs.ts";
 import { PatternMatches } from "../../../src/groups/kafka/driver/pattern-matches.ts";
-import { LaneKeys } from "../../../src/groups/consumers/driver/lane-keys.ts";
+import { LaneKeys } from "../../../src/groups/consumers/driver/admin/lane-keys.ts";
 import { ManualClock } from "../../log/manual-clock.ts";
 import { PATIENT, startCluster } from "../../support/cluster.ts";
 import {

@@ -983,6 +983,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [9, "lease_ms", "uint32", { isOptional: true, absent: "omitted", min: limits.leaseMsMin, max: limits.leaseMsMax }],
     [10, "rate_per_second", "double", { isOptional: true, absent: "omitted", min: limits.ratePerSecondMin, max: limits.ratePerSecondMax }],
     [11, "group_concurrency", "uint32", { isOptional: true, absent: "omitted", min: 1, max: limits.groupConcurrencyMax }],
+    [12, "queue", "bool", { isOptional: true, absent: "omitted" }],
   ],
   "WorkSettings.from": [
     [1, "from_edge", "enum", { words: ["start","end"], hasZeroWord: true }],

@@ -22,6 +22,7 @@ import { checkQueueOptions } from "./mistakes.ts";
 import type { QueueContext, QueuePorts } from "./ports.ts";
 import { Queue } from "./queue.ts";
 import type { QueueSettings } from "./types.ts";
+import { asQueue } from "./ports.ts";
 
 type QueueName = Pick<QueueContext, "topic" | "group">;
 
@@ -53,7 +54,10 @@ export async function openQueue<Input, Output>(
   const { ms = limits.queueRetentionMs, keepUnfinished = true, bytes } = retention ?? {};
   const wanted = { priorities: true, retention: { ms, keepUnfinished, bytes }, backlogBytesMax };
 
-  const admin = new Admin(ports.admin);
+  const admin = new Admin({
+    ...ports.admin,
+    work: (request, signal) => ports.admin.work(asQueue(request), signal),
+  });
   const existing = await findOrCreate(ports, admin, topic, create && wanted, signal);
   const difference = existing && topicDifference(given, existing);
   if (difference !== undefined) throw rejected(difference);

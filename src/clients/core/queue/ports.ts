@@ -3,6 +3,7 @@ import type { Admin } from "../admin/admin.ts";
 import type { JobPorts } from "../jobs/topic-jobs.ts";
 import type { OutputCodec } from "../worker/output-codecs.ts";
 import type { WorkerPorts } from "../worker/ports.ts";
+import type { WorkRequest } from "#base";
 
 export interface QueueCodec extends Pick<OutputCodec, "headersOf"> {
   /** Throws or rejects for invalid data. */
@@ -30,3 +31,8 @@ export interface QueueContext {
 
 /** The contexts of queue objects, for a handler's `add`. */
 export const contexts: WeakMap<object, QueueContext> = new WeakMap();
+
+/** Tells the server that the request's group is that of a queue. */
+export function asQueue(request: WorkRequest): WorkRequest {
+  return { ...request, settings: { ...request.settings, queue: true } };
+}

@@ -22,6 +22,7 @@ import { checkQueueOptions, checkQueueRetries } from "./mistakes.ts";
 import { retriesOf } from "./new-jobs.ts";
 import type { QueueContext } from "./ports.ts";
 import type { ActiveJob, FailedJob, QueueWorker, WorkOptions } from "./types.ts";
+import { asQueue } from "./ports.ts";
 
 const OPTIONS = { ...CONSUMER_OPTIONS, ...RUN_OPTIONS, onDead: true } as const;
 
@@ -79,7 +80,9 @@ export function startWorker<Data>(
  */
 function withOrder(queue: QueueContext, order: ConsumerOrder = "key"): WorkerPorts {
   const { ports, admin, topic, group } = queue;
-  if (order === "key") return ports.worker;
+  const work: WorkerPorts["work"] = (request, signal) =>
+    ports.worker.work(asQueue(request), signal);
+  if (order === "key") return { ...ports.worker, work };
   const adopt = async (): Promise<void> => {
     const { topics, partitions } = await admin.describeGroup(group);
     const own = topics.find((each) => each.topic === topic);
@@ -92,7 +95,7 @@ function withOrder(queue: QueueContext, order: ConsumerOrder = "key"): WorkerPor
     ...ports.worker,
     async work(request, signal) {
       await (adopted ??= adopt().catch(() => undefined));
-      return ports.worker.work(request, signal);
+      return work(request, signal);
     },
   };
 }

@@ -1,27 +1,17 @@
 /** Chooses the leases for the polls of a group. */
 import type { LeasedRecord } from "#base";
-import { advance } from "./cursor.ts";
-import { keepIfEarly, markOf, wakeDueLetters } from "./early-letters.ts";
+import { advance, isBehind } from "./cursor.ts";
+import { openDueJobs, parkUnlessNext, placeOfNextHeld } from "./held-jobs.ts";
 import { skipHead } from "./lanes.ts";
-import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
+import { beginLease, extendLease, grantFor } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
-import { type List, unlink } from "./list.ts";
-import { type OriginOf, PriorityOrder } from "./priorities.ts";
+import { unlink } from "./list.ts";
+import { PriorityOrder } from "./priorities.ts";
 import { endDrain, roleOf } from "./probes.ts";
 import { byPosition, isRetry, makeReady } from "./ready.ts";
 import { holeAt } from "./records.ts";
 import type { Budget, Found, SourceRecords } from "./records.ts";
-import {
-  dueLettersEnd,
-  hasLaneBesideLetters,
-  hasLetters,
-  hasReadTo,
-  isBeforeMark,
-  markRedrive,
-  mayOpenEarly,
-  setMarks,
-} from "./redrive-marks.ts";
 import { rejectHead } from "./results.ts";
 import { idOf, releaseIds, retryBlockedIds, takeId, takeIdInRun } from "./running-ids.ts";
 import { scanFor } from "./scanner.ts";
@@ -30,7 +20,7 @@ import type { Grant, Group, Lane, Source } from "./state.ts";
 import { chargeRate, leasesAllowed, recordsAllowed } from "./throttle.ts";
 import type { Throttle } from "./throttle.ts";
 import { tokenOf } from "./token.ts";
-import type { GrantValue, RedriveMark, RetryPolicy } from "./values.ts";
+import type { GrantValue, RetryPolicy } from "./values.ts";
 
 /** The number of lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
@@ -75,26 +65,13 @@ export class Offer implements Budget {
   /** The sources whose cursors may still advance. `#advance` works from the end of this array. */
   #sources: Source[] | undefined;
   #isPassReading = false;
-  /** Whether the cursor of the dead letters is waiting for a read. */
-  #areLettersReading = false;
   readonly #priorities: PriorityOrder | undefined;
 
-  /** Pass `originOf` if and only if the group's topic has priorities. */
-  constructor(group: Group, recordsOf: (source: Source) => SourceRecords, originOf?: OriginOf) {
+  constructor(group: Group, recordsOf: (source: Source) => SourceRecords, hasPriorities = false) {
     this.#group = group;
     this.#recordsOf = recordsOf;
-    this.#priorities = originOf && new PriorityOrder(group, recordsOf, originOf, this);
+    this.#priorities = hasPriorities ? new PriorityOrder(group, recordsOf, this) : undefined;
     this.#beginPass();
-    const { marks, partitions } = group;
-    if (!hasLetters(group)) {
-      if (marks.length > 0) setMarks(group, []);
-    } else if (marks.length === 0) {
-      // State that was stored before release 0.9.0 has no marks, so the letters follow the records that exist now.
-      markRedrive(
-        group,
-        partitions.map((source) => recordsOf(source).end),
-      );
-    }
     retryBlockedIds(group, recordsOf, this);
     // Give the scanner one step even if there is other work. `#nextLane` runs the scanner only when no cursor can
     // advance, so a lane that is waiting for a scan would otherwise starve until the group reaches the end of the
@@ -141,6 +118,7 @@ export class Offer implements Budget {
       const runMax = Math.min(poll.runRecords, recordsMax - count);
       if (
         lane !== suspect &&
+        !lane.isHeld &&
         runMax > 1 &&
         priorities?.allowsRun(lane, poll.maxRecords !== undefined) !== false
       ) {
@@ -175,7 +153,7 @@ export class Offer implements Budget {
   #lookAhead(records: number): void {
     const { ready, retries, pass, isRetryNext, context } = this.#group;
     if (ready.first !== undefined || pass.first !== undefined) return;
-    if (isRetryNext && retries.first !== undefined) return;
+    if (isRetryNext && (retries.first !== undefined || this.#group.dueSources.size > 0)) return;
     const { isBusy } = this;
     const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
@@ -270,6 +248,7 @@ export class Offer implements Budget {
       this.isBusy = true;
       group.wake();
     }
+    if (group.dueSources.size > 0) this.#openDue();
     const retry = ofPass !== undefined && isRetry(ofPass) ? ofPass : group.retries.first;
     if (retry !== undefined && group.isRetryNext) return retry;
     const waiting = ofPass !== undefined && ofPass !== retry ? ofPass : this.#nextReady();
@@ -288,6 +267,15 @@ export class Offer implements Budget {
     return undefined;
   }
 
+  /** Gives lanes to due jobs once the earlier ones are leased. The partitions take turns. */
+  #openDue(): void {
+    const { dueSources, retries, pass, unread } = this.#group;
+    if ([retries, pass, unread].some(({ first }) => first !== undefined && isRetry(first))) return;
+    const [source] = dueSources;
+    this.steps -= openDueJobs(source as Source);
+    if (dueSources.delete(source as Source)) dueSources.add(source as Source);
+  }
+
   /** Returns the first lane in `Group.ready`. If there is none, runs the cursors and the scanner to get one. */
   #nextReady(): Lane | undefined {
     const { ready } = this.#group;
@@ -297,38 +285,16 @@ export class Offer implements Budget {
     return ready.first;
   }
 
-  /** Whether the records from before a redrive have had their turn, unless they wait for their key or their id. */
-  readonly #isReached = (mark: RedriveMark): boolean => {
-    const { pass, unread, starved } = this.#group;
-    const isAhead = ({ first }: List<Lane>): boolean =>
-      first !== undefined && !isRetry(first) && isBeforeMark(first, mark);
-    return hasReadTo(this.#group, mark) && ![pass, unread, starved].some(isAhead);
-  };
-
-  /** Tries to make a lane ready whose dead letter is due. Such letters precede the records after their mark. */
-  #advanceLetters(): boolean {
-    const group = this.#group;
-    const { dead, marks } = group;
-    if (wakeDueLetters(group.earlyLetters, this.#isReached)) return true;
-    if (!mayOpenEarly(group) && !marks.every(this.#isReached)) return false;
-    const to = dueLettersEnd(group, this.#isReached);
-    if (dead.cursor >= to || this.#areLettersReading) return false;
-    const lane = advance(dead, this.#recordsOf(dead), this, undefined, to);
-    if (typeof lane !== "string") group.ready.push(lane);
-    if (lane === "reading") this.#areLettersReading = this.isBusy = true;
-    return lane !== "end";
-  }
-
   /** Tries to open a lane by advancing the next source's cursor. Returns false if no source is left to try. */
   #advance(): boolean {
     const group = this.#group;
-    if (hasLetters(group) && this.#advanceLetters()) return true;
+
     const sources = (this.#sources ??= this.#unfinishedSources());
     const source = sources.at(-1);
     if (source === undefined) return false;
     if (source.partition !== group.visitedPartition) group.visitLanes = 0;
     group.visitedPartition = source.partition;
-    const lane = advance(source, this.#recordsOf(source), this, hasLaneBesideLetters);
+    const lane = advance(source, this.#recordsOf(source), this);
     if (typeof lane === "string") {
       if (lane !== "end") this.isBusy = true;
       // The cursor used up the budget without opening a lane. Start with the next partition next time, so that one
@@ -347,7 +313,7 @@ export class Offer implements Budget {
 
   #unfinishedSources(): Source[] {
     const { partitions, visitedPartition } = this.#group;
-    const sources = partitions.filter((source) => source.cursor < this.#recordsOf(source).end);
+    const sources = partitions.filter((source) => isBehind(source, this.#recordsOf(source)));
     const passed = sources.filter(({ partition }) => partition < visitedPartition);
     return [...sources.slice(passed.length), ...passed].reverse();
   }
@@ -358,11 +324,7 @@ export class Offer implements Budget {
    */
   #headOf(lane: Lane, poll: Poll): Head | undefined {
     const group = this.#group;
-    const priorities = this.#priorities;
-    if (priorities === undefined && keepIfEarly(group.earlyLetters, lane, this.#isReached)) {
-      return undefined;
-    }
-    if (priorities?.parkIfTwinned(lane) ?? parkIfTwinned(lane)) {
+    if (parkUnlessNext(lane, this.#priorities !== undefined)) {
       releaseIds(lane);
       return undefined;
     }
@@ -377,10 +339,10 @@ export class Offer implements Budget {
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
       skipHead(lane, records);
-      // With partition ordering, a cursor cannot open a new lane until the partition's current lane is empty. If the
-      // skip emptied the lane, queue the source so that its cursor advances again.
-      const isEmptied = group.order === "partition" && lane.count === 0;
-      if (isEmptied && lane.source !== group.dead) this.#sources?.push(lane.source);
+      // With partition ordering, a cursor cannot open a new lane until the partition's current lane is empty. The skip
+      // can also have freed the key of a redriven job. In both cases, the cursor must be tried again.
+      if (lane.count === 0 && (group.order === "partition" || lane.isHeld))
+        this.#sources?.push(lane.home);
     } else if (found.kind === "unfit") {
       rejectHead(lane, found.reason, poll);
     } else {
@@ -396,15 +358,14 @@ export class Offer implements Budget {
    * not in memory. Returns the number of bytes added.
    */
   #extendKeyRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
-    // Lease a previously failed record alone. It is likely to fail again, and the worker would then return the
-    // following records unprocessed.
-    if (lane.later === undefined || lane.failures > 0) return 0;
+    if (lane.later === undefined) return 0;
+    const end = placeOfNextHeld(lane);
     const records = this.#recordsOf(lane.source);
     let bytes = 0;
     for (const offset of lane.later.slice(0, recordsMax - 1)) {
-      const found = records.recordAt(offset, "cursor");
+      const found = offset < end ? records.recordAt(offset, "cursor") : undefined;
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
-      if (!mayJoinRun(lane, found.record)) break;
+      if (!takeIdInRun(lane, found.record)) break;
       run.push(found.record);
       bytes += found.bytes;
     }
@@ -419,18 +380,20 @@ export class Offer implements Budget {
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;
     const records = this.#recordsOf(source);
-    const { end } = records;
+    const end = Math.min(records.end, placeOfNextHeld(lane));
     let bytes = 0;
     let passed = 0;
     for (let offset = from + 1; offset < end && run.length < recordsMax;) {
       const found = records.recordAt(offset, "cursor");
       const hole = found?.kind === "gone" ? holeAt(records, offset, "cursor") : undefined;
-      if (hole?.isGap === true && --this.steps > 0) {
+      // A result finishes all rows up to its offset, so the run must end before a job that compaction has removed.
+      const isEmpty = records.isCompacted !== true || source.rows.next(offset) >= (hole?.to ?? 0);
+      if (hole?.isGap === true && isEmpty && --this.steps > 0) {
         offset = hole.to;
         continue;
       }
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
-      if (!mayJoinRun(lane, found.record)) break;
+      if (!takeIdInRun(lane, found.record)) break;
       run.push(found.record);
       bytes += found.bytes;
       if (offset >= source.cursor) passed += 1;
@@ -449,15 +412,6 @@ function passTurn(group: Group, lane: Lane): void {
   if (group.isRetryNext) group.missedTurns.clear();
 }
 
-/** A letter of another redrive may not be due yet. If this returns true, the lane holds the record's job id. */
-function mayJoinRun(lane: Lane, record: LeasedRecord): boolean {
-  const { group } = lane.source;
-  if (lane.source === group.dead && markOf(group, record.offset) !== markOf(group, lane.from)) {
-    return false;
-  }
-  return takeIdInRun(lane, record);
-}
-
 function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offered {
   const { source, from, isSuspect: isProbe } = lane;
   const { group } = source;
@@ -467,8 +421,7 @@ function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offe
   beginLease(lane, given);
   lane.leasedTo = Math.max(lane.leasedTo, to);
   lane.sinceMs ||= wallMs;
-  lane.notBeforeMs = 0;
-  lane.wasPostponed = false;
+
   changes.lane(lane);
   if (isProbe && group.drain?.process === grant.process) endDrain(group);
   return { token: tokenOf(lane, given), source, attempt: attemptOf(lane), from, to, records };

@@ -3,102 +3,89 @@
  * varints, and strings are encoded by `FieldWriter`.
  *
  * ```text
- * record   version u8 · items
- * 1 group    id · name · topic · topic id · owner · order u8 · epoch
+ * record     version u8 · items
+ * 1 group    id · name · topic · topic id · owner · order u8 · epoch · flags u8 · forgotten added ms · forgotten index
  * 2 deleted  id
- * 3 source   group id · partition · cursor · skipped · redrive topic id · redrive to · cleared u8
- * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run]
+ * 3 source   group id · partition · cursor · skipped · dead below · topic id of the letters · cleared u8
+ * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run] · [cancelled to]
  * 5 closed   key
- * 6 controls paused u8 · has choice u8 · [settled ranges · redriven ranges]
- * 7 cancelled replaces u8 · ranges
- * 8 hidden   key · cancelled to
- * 9 marks    count · (letter ranges · partition count · end offset…)…
- * 10 postponed key
- * ranges   count · (from · length)…
- * run      count · (offset − the offset before it)…, for the leased records after `from`
- * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
- * lease    serial · its from − from · its to − from · [worker · request id · lease ms · endless u8]
+ * 6 span     kind u8 · added u8 · from · length
+ * 7 row      number · length u8 · the bytes of `table/rows.ts`, without trailing zeros
+ * 8 states   group id · state u8 · time · count · (distance to the previous word · 32 rows as bits u32)…
+ * 9 clusters count · cluster id…
+ * 10 restart   discards all that was replayed, because a migration begins again
+ * 11 migrated  the records of version 1 no longer count
+ * run        count · (offset − the offset before it)…, for the leased records after `from`
+ * trouble    suspect to · ended serial · failures · expiries · expired probes
+ * lease      serial · its from − from · its to − from · [worker · request id · lease ms · endless u8 · policy]
+ * policy     attempts · minimum delay · maximum delay; −1 means unspecified, and −2 means unlimited
  * ```
  *
- * A lane item belongs to the preceding source item. A lease that omits its worker has the previous lease's worker.
- *
- * A controls item belongs to the preceding group item. It is omitted if the group is not paused and has no `Choice` of
- * dead letters.
- *
- * A cancelled item adds to, or replaces, the cancelled offsets of the preceding source item. They last until the source
- * is cleared.
- *
- * A hidden item and a postponed item each follow the item of the lane with that key.
- *
- * A marks item belongs to the preceding group item, which has no marks without it.
- *
- * Retry policies are stored in a record header. For each lease that names a worker, the header holds attempts · minimum
- * delay · maximum delay. −1 means unspecified, and −2 means unlimited.
- *
- * `Outcomes` are stored in another header. For each source, it holds unknown below · dead below · generation ·
- * discarded ranges. Records of release 0.3.0 have neither header, and those up to 0.6.0 lack the second.
- *
- * An error text can quote the failed record, and must be erased with it. The lane item therefore holds the placeholder
- * `ERROR_APART`, and a separate state record repeats the lane with the real text. Erasing that state record loses only
- * the text.
+ * Lane, closed and span items belong to the preceding source item. A lease that omits its worker has the previous
+ * lease's worker. Errors can quote a record and must be erased with it, so they are in `HELD_TOPIC`.
  */
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { OffsetSet } from "./offset-set.ts";
-import { numbersIn, rangesIn } from "./ranges.ts";
-import { shifted } from "./values.ts";
+import { GROUP_ID, ROW_BYTES, ROW_STATES, Rows, STARTED_MS, TIME_MS } from "./table/rows.ts";
+import { SPAN_KINDS, shifted } from "./values.ts";
 import type {
   GrantValue,
   GroupValue,
   LaneValue,
   LeaseValue,
-  Outcomes,
-  Ranges,
-  RedriveMark,
   RetryPolicy,
   SourceValue,
-  StoredGroup,
-  StoredGroups,
+  SpanChange,
   StoredSource,
+  StoredState,
 } from "./values.ts";
 
-const VERSION = 1;
-/** The placeholder for a lane's error text, which is stored in a separate state record. */
-export const ERROR_APART = "the text of the error is not available";
+export const STATE_VERSION = 2;
 const ITEM = {
   group: 1,
   deleted: 2,
   source: 3,
   lane: 4,
   closed: 5,
-  controls: 6,
-  cancelled: 7,
-  hidden: 8,
-  marks: 9,
-  postponed: 10,
+  span: 6,
+  row: 7,
+  states: 8,
+  clusters: 9,
+  restart: 10,
+  migrated: 11,
 } as const;
-const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
-const FLAGS_KNOWN = 127;
+const GROUP_FLAGS = ["isPaused", "ownsIds", "isQueue", "isRetired"] as const;
+const FLAG = {
+  front: 1,
+  doomed: 2,
+  trouble: 4,
+  lease: 8,
+  probe: 16,
+  grant: 32,
+  run: 64,
+  hidden: 128,
+} as const;
 const POLICY_FIELDS = ["attempts", "delayMsMin", "delayMsMax"] as const;
 const NOT_STATED = -1;
 const NO_LIMIT = -2;
-const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
+export const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
+const WORD_ROWS = 32;
 
 /** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
-export const SOURCE_BYTES_MAX = 50;
-export const RANGE_BYTES_MAX = 16;
+export const SOURCE_BYTES_MAX = 44;
+export const SPAN_BYTES_MAX = 19;
 export const DELETED_BYTES_MAX = 9;
-/** The overhead of the separate state record that holds a lane's error text: its version, key and framing. */
-const ERROR_RECORD_BYTES_MAX = 64;
+export const ROW_BYTES_MAX: number = 6 + ROW_BYTES;
+export const RESTATED_BYTES_MAX = 24;
+export const CLUSTER_BYTES_MAX = 24;
 
-export function groupBytesMax({ name, topic, owner, choice, marks = [] }: GroupValue): number {
-  const redriveBytes = RANGE_BYTES_MAX * rangesIn(choice) + 8 * numbersIn(marks);
-  return 41 + name.length + topic.length + 3 * owner.length + redriveBytes;
+export function groupBytesMax({ name, topic, owner }: GroupValue): number {
+  return 51 + name.length + topic.length + 3 * owner.length;
 }
 
-export function laneBytesMax(lane: LaneValue): number {
-  const { error, lease, from, leasedTo, count, cancelledTo = 0 } = lane;
+export function laneBytesMax({ lease, from, leasedTo, count }: LaneValue): number {
   const { worker = "", requestId = "" } = lease?.grant ?? {};
   // Leased offsets are stored as varint deltas. A delta of n takes at most n bytes, so all deltas together take at most
   // `leasedTo - from` bytes.
@@ -106,24 +93,21 @@ export function laneBytesMax(lane: LaneValue): number {
     leasedTo > from + 1
       ? 2 + Math.min(leasedTo - from, 8 * count, 8 * baseLimits.runRecordsMax)
       : 0;
-  const leaseBytes = lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length);
-  const itemBytes = (cancelledTo > from ? 17 : 0) + (lane.wasPostponed === true ? 9 : 0);
-  const bytes = 92 + runBytes + leaseBytes + itemBytes;
-  if (error === "") return bytes;
-  const textBytes = ERROR_APART.length + Math.min(3 * error.length, baseLimits.laneErrorBytesMax);
-  return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
+  return 90 + runBytes + (lease === undefined ? 0 : 61 + 3 * (worker.length + requestId.length));
 }
 
 /** Encodes changes to the consumer groups as one state record, in the format described at the top of this file. */
 export class StateWriter {
   readonly #fields: FieldWriter;
-  #outcomes: FieldWriter | undefined;
   #grant: GrantValue | undefined;
-  readonly #policies: GrantValue["policy"][] = [];
 
   constructor(bytesExpected?: number) {
     this.#fields = new FieldWriter(bytesExpected);
-    this.#fields.u8(VERSION);
+    this.#fields.u8(STATE_VERSION);
+  }
+
+  mark(mark: "restart" | "migrated"): void {
+    this.#fields.u8(ITEM[mark]);
   }
 
   group(group: GroupValue): void {
@@ -136,26 +120,11 @@ export class StateWriter {
     fields.text(group.owner);
     fields.u8(ORDERS.indexOf(group.order));
     fields.varint(group.epoch);
-    const { isPaused = false, choice } = group;
-    if (!isPaused && choice === undefined) return;
-    fields.u8(ITEM.controls);
-    fields.u8(isPaused ? 1 : 0);
-    fields.u8(choice === undefined ? 0 : 1);
-    for (const ranges of choice === undefined ? [] : [choice.settled, choice.redriven]) {
-      writeRanges(fields, ranges);
-    }
-  }
-
-  marks(marks: readonly RedriveMark[]): void {
-    if (marks.length === 0) return;
-    const fields = this.#fields;
-    fields.u8(ITEM.marks);
-    fields.varint(marks.length);
-    for (const { letters, ends } of marks) {
-      writeRanges(fields, letters);
-      fields.varint(ends.length);
-      for (const end of ends) fields.varint(end);
-    }
+    fields.u8(
+      GROUP_FLAGS.reduce((flags, name, at) => flags | (Number(group[name] === true) << at), 0),
+    );
+    fields.varint(group.forgottenAddedMs ?? 0);
+    fields.varint(group.forgottenIndex ?? 0);
   }
 
   deleted(groupId: number): void {
@@ -171,36 +140,28 @@ export class StateWriter {
     fields.varint(source.partition);
     fields.varint(source.cursor);
     fields.varint(source.skipped);
-    fields.varint(source.redriveTopicId);
-    fields.varint(source.redriveTo);
+    fields.varint(source.deadBelow);
+    fields.varint(source.lettersTopicId);
     fields.u8(isCleared ? 1 : 0);
   }
 
-  /**
-   * Encodes the `Outcomes` of the source that was just written. Outcomes are matched to sources by position, so a state
-   * record must have them for either all of its sources or none.
-   */
-  outcomesOfSource({ unknownBelow, deadBelow, generation, discarded }: Outcomes): void {
-    const fields = (this.#outcomes ??= new FieldWriter(SOURCE_BYTES_MAX));
-    fields.varint(unknownBelow);
-    fields.varint(deadBelow);
-    fields.varint(generation);
-    writeRanges(fields, discarded);
-  }
-
-  cancelled(ranges: Ranges, replaces: boolean): void {
-    this.#fields.u8(ITEM.cancelled);
-    this.#fields.u8(replaces ? 1 : 0);
-    writeRanges(this.#fields, ranges);
-  }
-
-  lane(lane: LaneValue, error: string = lane.error): void {
+  span({ kind, isAdded, from, to }: SpanChange): void {
     const fields = this.#fields;
-    const { lease, from, leasedLater, cancelledTo = 0 } = lane;
-    const hasTrouble = isTroubled(lane);
+    fields.u8(ITEM.span);
+    fields.u8(SPAN_KINDS.indexOf(kind));
+    fields.u8(isAdded ? 1 : 0);
+    fields.varint(from);
+    fields.varint(to - from);
+  }
+
+  lane(lane: LaneValue): void {
+    const fields = this.#fields;
+    const { lease, from, leasedLater, cancelledTo } = lane;
+    const hasTrouble = lane.suspectTo + lane.endedSerial + lane.failures + lane.expiries > 0;
     let flags = (lane.hasHead ? FLAG.front : 0) | (lane.isDoomed ? FLAG.doomed : 0);
     if (hasTrouble) flags |= FLAG.trouble;
     if (leasedLater !== undefined) flags |= FLAG.run;
+    if (cancelledTo > from) flags |= FLAG.hidden;
     if (lease !== undefined) {
       flags |= FLAG.lease | (lease.isProbe ? FLAG.probe : 0);
       if (lease.grant !== this.#grant) flags |= FLAG.grant;
@@ -212,18 +173,10 @@ export class StateWriter {
     fields.varint(lane.count);
     fields.varint(lane.leasedTo - from);
     fields.varint(lane.sinceMs);
-    if (hasTrouble) this.#trouble(lane, error);
+    if (hasTrouble) this.#trouble(lane);
     if (lease !== undefined) this.#lease(lease, from);
     if (leasedLater !== undefined) this.#run(leasedLater, from);
-    if (cancelledTo <= from) return;
-    fields.u8(ITEM.hidden);
-    fields.varint(lane.key);
-    fields.varint(cancelledTo);
-  }
-
-  postponed(key: number): void {
-    this.#fields.u8(ITEM.postponed);
-    this.#fields.varint(key);
+    if (cancelledTo > from) fields.varint(cancelledTo);
   }
 
   closed(key: number): void {
@@ -231,25 +184,59 @@ export class StateWriter {
     this.#fields.varint(key);
   }
 
-  finish(): Uint8Array {
-    return this.#fields.finishAsView();
+  clusters({ clusters }: Rows): void {
+    this.#fields.u8(ITEM.clusters);
+    this.#fields.varint(clusters.length);
+    for (const cluster of clusters) this.#fields.shortText(cluster);
   }
 
-  outcomes(): Uint8Array | undefined {
-    return this.#outcomes?.finishAsView();
+  /** With `isWhole`, the row takes the last `ROW_BYTES` of the record so far, and may be overwritten there. */
+  row(rows: Rows, row: number, isWhole: boolean): void {
+    const bytes = rows.encode(row, isWhole);
+    this.#fields.u8(ITEM.row);
+    this.#fields.varint(row);
+    this.#fields.u8(bytes.length);
+    this.#fields.raw(bytes);
   }
 
-  /** Encodes the retry policies of the leases written so far. Returns undefined if none of them has a retry policy. */
-  policies(): Uint8Array | undefined {
-    if (this.#policies.every((policy) => policy === undefined)) return undefined;
-    const fields = new FieldWriter();
-    for (const policy of this.#policies) {
-      for (const name of POLICY_FIELDS) {
-        const value = policy?.[name] ?? NOT_STATED;
-        fields.varint(value === Infinity ? NO_LIMIT : value);
+  /** Stores what `Rows.restate` has set. As bits, even a reset of all rows fits into one record. */
+  states(rows: Rows, ascending: Iterable<number>): void {
+    const sets = new Map<string, { readonly first: number; readonly words: number[] }>();
+    let latest: { readonly first: number; readonly words: number[] } | undefined;
+    const valuesOf = (row: number): number[] => [
+      rows.get(row, GROUP_ID),
+      ROW_STATES.indexOf(rows.stateOf(row)),
+      rows.get(row, TIME_MS),
+    ];
+    const isSame = (row: number, other: number): boolean =>
+      rows.stateOf(row) === rows.stateOf(other) &&
+      rows.get(row, TIME_MS) === rows.get(other, TIME_MS) &&
+      rows.get(row, GROUP_ID) === rows.get(other, GROUP_ID);
+    for (const row of ascending) {
+      if (latest === undefined || !isSame(row, latest.first)) {
+        const key = valuesOf(row).join();
+        latest = sets.get(key) ?? { first: row, words: [] };
+        sets.set(key, latest);
+      }
+      const { words } = latest;
+      const word = Math.floor(row / WORD_ROWS);
+      if (words.at(-2) !== word) words.push(word, 0);
+      words.push(((words.pop() as number) | (1 << (row % WORD_ROWS))) >>> 0);
+    }
+    const fields = this.#fields;
+    for (const { first, words } of sets.values()) {
+      fields.u8(ITEM.states);
+      for (const value of valuesOf(first)) fields.varint(value);
+      fields.varint(words.length / 2);
+      for (let at = 0; at < words.length; at += 2) {
+        fields.varint((words[at] as number) - (words[at - 2] ?? 0));
+        fields.u32(words[at + 1] as number);
       }
     }
-    return fields.finishAsView();
+  }
+
+  finish(): Uint8Array {
+    return this.#fields.finishAsView();
   }
 
   #run(offsets: readonly number[], from: number): void {
@@ -258,15 +245,13 @@ export class StateWriter {
     offsets.forEach((offset, at) => fields.varint(offset - (offsets[at - 1] ?? from)));
   }
 
-  #trouble(lane: LaneValue, error: string): void {
+  #trouble(lane: LaneValue): void {
     const fields = this.#fields;
     fields.varint(lane.suspectTo);
     fields.varint(lane.endedSerial);
     fields.varint(lane.failures);
     fields.varint(lane.expiries);
     fields.varint(lane.expiredProbes);
-    fields.varint(lane.notBeforeMs);
-    fields.shortText(error);
   }
 
   #lease({ serial, from, to, grant }: LeaseValue, laneFrom: number): void {
@@ -276,93 +261,75 @@ export class StateWriter {
     fields.varint(to - laneFrom);
     if (grant === this.#grant) return;
     this.#grant = grant;
-    this.#policies.push(grant.policy);
     fields.shortText(grant.worker);
     fields.shortText(grant.requestId);
     fields.varint(grant.leaseMs);
     fields.u8(grant.isEndless ? 1 : 0);
+    for (const name of POLICY_FIELDS) {
+      const value = grant.policy?.[name] ?? NOT_STATED;
+      fields.varint(value === Infinity ? NO_LIMIT : value);
+    }
   }
 }
 
-function isTroubled(lane: LaneValue): boolean {
-  const sum = lane.suspectTo + lane.endedSerial + lane.failures + lane.expiries;
-  return sum > 0 || lane.notBeforeMs !== 0 || lane.error !== "";
+export function emptyState(): StoredState {
+  return { groups: new Map(), rows: new Rows(), isMigrated: false };
 }
 
-export interface ReplayOptions {
-  readonly policies?: Uint8Array | null | undefined;
-  readonly outcomes?: Uint8Array | null | undefined;
-  /**
-   * True if this state record only supplies an error text for the preceding one. Replay then leaves the source's
-   * `Outcomes` unchanged.
-   */
-  readonly isError?: boolean;
-  /** Replay adds this many milliseconds to every timestamp in the state record. */
-  readonly shiftMs?: number;
+/** Reads a state record. Its errors have the code `UNSUPPORTED_FORMAT`. */
+export function stateReader(bytes: Uint8Array, offset: number): FieldReader {
+  return new FieldReader(bytes, (why) => {
+    const message = `record ${offset} of the consumer group state ${why}: a newer version of proglog may have written it, so upgrade this server`;
+    return new ProglogError("UNSUPPORTED_FORMAT", message);
+  });
 }
 
 /**
- * Applies the record at `offset`. Throws `UNSUPPORTED_FORMAT` for a record that this version does not understand:
- * ignoring it could redeliver finished records or lose unfinished ones.
+ * Applies the record at `offset`, and adds `shiftMs` to the times of attempts. Throws for a record that this version
+ * does not understand: ignoring it could redeliver finished records or lose unfinished ones.
  */
-export function replay(
-  groups: StoredGroups,
-  record: Uint8Array,
-  offset: number,
-  options: ReplayOptions = {},
-): void {
-  const readerOf = (bytes: Uint8Array): FieldReader =>
-    new FieldReader(bytes, (why) => unsupported(offset, why));
-  const fields = readerOf(record);
-  const policies = options.policies ? readerOf(options.policies) : undefined;
-  const outcomes = options.outcomes ? readerOf(options.outcomes) : undefined;
+export function replay(state: StoredState, record: Uint8Array, offset: number, shiftMs = 0): void {
+  const fields = stateReader(record, offset);
   const version = fields.u8();
-  if (version !== VERSION) throw fields.malformed(`has unsupported version ${version}`);
-  let group: StoredGroup | undefined;
+  if (version !== STATE_VERSION) throw fields.malformed(`has unsupported version ${version}`);
   let source: StoredSource | undefined;
   let grant: GrantValue | undefined;
   while (!fields.isAtEnd) {
     const item = fields.u8();
-    if (item === ITEM.group) {
-      const value = readGroup(fields);
-      const sources = groups.get(value.id)?.sources ?? new Map<number, StoredSource>();
-      group = { value, sources };
-      groups.set(value.id, group);
-    } else if (item === ITEM.controls && group !== undefined) {
-      group.value = { ...group.value, ...readControls(fields) };
-    } else if (item === ITEM.marks && group !== undefined) {
-      group.value = { ...group.value, marks: readMarks(fields) };
-    } else if (item === ITEM.deleted) {
-      groups.delete(fields.varint());
+    if (item === ITEM.row) {
+      replayRow(state.rows, fields, shiftMs);
+    } else if (item === ITEM.states) {
+      replayStates(state.rows, fields);
     } else if (item === ITEM.source) {
-      source = replaySource(groups, fields, outcomes && readOutcomes(outcomes), options);
+      source = replaySource(state, fields);
     } else if (item === ITEM.lane && source !== undefined) {
-      const lane = readLane(fields, grant, policies, options.shiftMs ?? 0);
+      const lane = readLane(fields, grant, shiftMs);
       grant = lane.lease?.grant ?? grant;
-      const previous = source.lanes.get(lane.key);
-      const isSame =
-        lane.error === ERROR_APART && previous?.from === lane.from && previous.error !== "";
-      source.lanes.set(lane.key, isSame ? { ...lane, error: previous.error } : lane);
-    } else if (item === ITEM.hidden && source !== undefined) {
-      const lane = source.lanes.get(fields.varint());
-      if (lane === undefined) throw fields.malformed("hides the records of a missing lane");
-      source.lanes.set(lane.key, { ...lane, cancelledTo: fields.varint() });
-    } else if (item === ITEM.postponed && source !== undefined) {
-      const lane = source.lanes.get(fields.varint());
-      if (lane === undefined) throw fields.malformed("postpones a missing lane");
-      source.lanes.set(lane.key, { ...lane, wasPostponed: true });
+      source.lanes.set(lane.key, lane);
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
-    } else if (item === ITEM.cancelled && source !== undefined) {
-      if (fields.u8() !== 0 || source.cancelled === undefined) source.cancelled = new OffsetSet();
-      for (const range of readRanges(fields)) source.cancelled.add(range);
+    } else if (item === ITEM.span && source !== undefined) {
+      replaySpan(source, fields);
+    } else if (item === ITEM.group) {
+      const value = readGroup(fields);
+      const sources = state.groups.get(value.id)?.sources ?? new Map<number, StoredSource>();
+      state.groups.set(value.id, { value, sources });
+    } else if (item === ITEM.deleted) {
+      state.groups.delete(fields.varint());
+    } else if (item === ITEM.clusters) {
+      state.rows.clusters = Array.from({ length: fields.varint() }, () => fields.shortText());
+    } else if (item === ITEM.restart) {
+      Object.assign(state, emptyState());
+    } else if (item === ITEM.migrated) {
+      state.isMigrated = true;
     } else {
       throw fields.malformed(`has an unexpected item of kind ${item}`);
     }
   }
 }
 
-function readGroup(fields: FieldReader): GroupValue {
+/** The fields that groups have had in every version. */
+export function readGroupHead(fields: FieldReader): GroupValue {
   const id = fields.varint();
   const name = fields.shortText();
   const topic = fields.shortText();
@@ -373,55 +340,18 @@ function readGroup(fields: FieldReader): GroupValue {
   return { id, name, topic, topicId, owner, order, epoch: fields.varint() };
 }
 
-function readControls(fields: FieldReader): Pick<GroupValue, "isPaused" | "choice"> {
-  const isPaused = fields.u8() !== 0;
-  if (fields.u8() === 0) return { isPaused };
-  return { isPaused, choice: { settled: readRanges(fields), redriven: readRanges(fields) } };
-}
-
-function readMarks(fields: FieldReader): RedriveMark[] {
-  const marks = [];
-  for (let count = fields.varint(); count > 0; count--) {
-    const letters = readRanges(fields);
-    const ends = [];
-    for (let left = fields.varint(); left > 0; left--) ends.push(fields.varint());
-    marks.push({ letters, ends });
-  }
-  return marks;
-}
-
-function writeRanges(fields: FieldWriter, ranges: Ranges): void {
-  fields.varint(ranges.length);
-  for (const { from, to } of ranges) {
-    fields.varint(from);
-    fields.varint(to - from);
-  }
-}
-
-function readOutcomes(fields: FieldReader): Outcomes {
+function readGroup(fields: FieldReader): GroupValue {
+  const head = readGroupHead(fields);
+  const flags = fields.u8();
   return {
-    unknownBelow: fields.varint(),
-    deadBelow: fields.varint(),
-    generation: fields.varint(),
-    discarded: readRanges(fields),
+    ...head,
+    ...Object.fromEntries(GROUP_FLAGS.map((name, at) => [name, (flags & (1 << at)) !== 0])),
+    forgottenAddedMs: fields.varint(),
+    forgottenIndex: fields.varint(),
   };
 }
 
-function readRanges(fields: FieldReader): Ranges {
-  const ranges = [];
-  for (let count = fields.varint(); count > 0; count--) {
-    const from = fields.varint();
-    ranges.push({ from, to: from + fields.varint() });
-  }
-  return ranges;
-}
-
-function replaySource(
-  groups: StoredGroups,
-  fields: FieldReader,
-  written: Outcomes | undefined,
-  { isError = false }: ReplayOptions,
-): StoredSource {
+function replaySource({ groups }: StoredState, fields: FieldReader): StoredSource {
   // The group can be unknown if the state record that defined it was deleted after a state rewrite. Ignoring this
   // source is then safe, because the rewrite stored the group's full state later in the log.
   const sources = groups.get(fields.varint())?.sources;
@@ -429,27 +359,66 @@ function replaySource(
     partition: fields.varint(),
     cursor: fields.varint(),
     skipped: fields.varint(),
-    redriveTopicId: fields.varint(),
-    redriveTo: fields.varint(),
+    deadBelow: fields.varint(),
+    lettersTopicId: fields.varint(),
   };
-  const known = fields.u8() === 0 ? sources?.get(value.partition) : undefined;
-  const outcomes = isError ? known?.outcomes : written;
-  const lanes = known?.lanes ?? new Map<number, LaneValue>();
-  const source: StoredSource = { value, lanes, ...(outcomes && { outcomes }) };
-  if (known?.cancelled !== undefined) source.cancelled = known.cancelled;
+  const source = sources?.get(value.partition) ?? { value, lanes: new Map(), spans: {} };
+  source.value = value;
+  if (fields.u8() !== 0) source.lanes.clear();
   sources?.set(value.partition, source);
   return source;
+}
+
+function replaySpan({ spans }: StoredSource, fields: FieldReader): void {
+  const kind = SPAN_KINDS[fields.u8()];
+  if (kind === undefined) throw fields.malformed("has an unknown kind of span");
+  const isAdded = fields.u8() !== 0;
+  const from = fields.varint();
+  const range = { from, to: from + fields.varint() };
+  if (isAdded) (spans[kind] ??= new OffsetSet()).add(range);
+  else spans[kind]?.delete(range);
+}
+
+function replayRow(rows: Rows, fields: FieldReader, shiftMs: number): void {
+  const row = fields.varint();
+  const bytes = fields.rawAsView(fields.u8());
+  const isKnown =
+    bytes.length <= ROW_BYTES && bytes[0] !== 0 && (bytes[0] ?? Infinity) < ROW_STATES.length;
+  if (!isKnown) throw fields.malformed("has an unknown kind of row");
+  rows.decode(row, bytes);
+  if (shiftMs !== 0) shiftDueTime(rows, row, shiftMs);
+}
+
+/** Follows a step of the wall clock. All sleeping rows move together, so their heaps stay in order. */
+export function shiftDueTime(rows: Rows, row: number, byMs: number): void {
+  const state = rows.stateOf(row);
+  if (state !== "retrying" && state !== "postponed") return;
+  for (const time of [TIME_MS, STARTED_MS]) rows.set(row, time, shifted(rows.get(row, time), byMs));
+}
+
+/** A row can be missing for the same reason as a group. */
+function replayStates(rows: Rows, fields: FieldReader): void {
+  const groupId = fields.varint();
+  const state = ROW_STATES[fields.varint()];
+  if (state === undefined) throw fields.malformed("has an unknown state of a job");
+  const timeMs = fields.varint();
+  for (let count = fields.varint(), word = 0; count > 0; count--) {
+    word += fields.varint();
+    for (let bits = fields.u32() | 0; bits !== 0; bits &= bits - 1) {
+      const row = word * WORD_ROWS + 31 - Math.clz32(bits & -bits);
+      if (rows.stateOf(row) !== "free") rows.restate(row, groupId, state, timeMs);
+    }
+    if (state === "free") rows.releaseAround(word * WORD_ROWS);
+  }
 }
 
 function readLane(
   fields: FieldReader,
   previous: GrantValue | undefined,
-  policies: FieldReader | undefined,
   shiftMs: number,
 ): LaneValue {
   const key = fields.varint();
   const flags = fields.u8();
-  if (flags > FLAGS_KNOWN) throw fields.malformed("has a lane (record queue) with unknown flags");
   const hasTrouble = (flags & FLAG.trouble) !== 0;
   const from = fields.varint();
   return {
@@ -465,15 +434,14 @@ function readLane(
     failures: hasTrouble ? fields.varint() : 0,
     expiries: hasTrouble ? fields.varint() : 0,
     expiredProbes: hasTrouble ? fields.varint() : 0,
-    notBeforeMs: hasTrouble ? shifted(fields.varint(), shiftMs) : 0,
-    error: hasTrouble ? fields.shortText() : "",
-    lease:
-      (flags & FLAG.lease) === 0 ? undefined : readLease(fields, flags, from, previous, policies),
-    ...((flags & FLAG.run) !== 0 && { leasedLater: readRun(fields, from) }),
+    lease: readLease(fields, flags, from, previous, fields),
+    leasedLater: readRun(fields, flags, from),
+    cancelledTo: (flags & FLAG.hidden) === 0 ? 0 : fields.varint(),
   };
 }
 
-function readRun(fields: FieldReader, from: number): number[] {
+export function readRun(fields: FieldReader, flags: number, from: number): number[] | undefined {
+  if ((flags & FLAG.run) === 0) return undefined;
   const offsets: number[] = [];
   for (let count = fields.varint(); count > 0; count--) {
     offsets.push((offsets.at(-1) ?? from) + fields.varint());
@@ -481,13 +449,15 @@ function readRun(fields: FieldReader, from: number): number[] {
   return offsets;
 }
 
-function readLease(
+/** Records of version 1 have the same leases, but keep their policies apart. */
+export function readLease(
   fields: FieldReader,
   flags: number,
   laneFrom: number,
   previous: GrantValue | undefined,
   policies: FieldReader | undefined,
-): LeaseValue {
+): LeaseValue | undefined {
+  if ((flags & FLAG.lease) === 0) return undefined;
   const serial = fields.varint();
   const from = laneFrom + fields.varint();
   const to = laneFrom + fields.varint();
@@ -502,7 +472,7 @@ function readGrant(fields: FieldReader, policies: FieldReader | undefined): Gran
     requestId: fields.shortText(),
     leaseMs: fields.varint(),
     isEndless: fields.u8() !== 0,
-    ...(policies && { policy: readPolicy(policies) }),
+    policy: policies && readPolicy(policies),
   };
 }
 
@@ -513,11 +483,4 @@ function readPolicy(fields: FieldReader): GrantValue["policy"] {
     if (value !== NOT_STATED) policy = { ...policy, [name]: value === NO_LIMIT ? Infinity : value };
   }
   return policy;
-}
-
-function unsupported(offset: number, why: string): ProglogError {
-  return new ProglogError(
-    "UNSUPPORTED_FORMAT",
-    `record ${offset} of the consumer group state ${why}: a newer version of proglog may have written it, so upgrade this server`,
-  );
 }

@@ -1,29 +1,38 @@
 /** Advances a source's cursor, which visits each record once and adds it to the lane for its key. */
-import { addRecord, countSkipped, hasCapacityForLane, laneKeyOf, openLane } from "./lanes.ts";
+import { nextRedrivenPlace, openRedriven } from "./held-jobs.ts";
+import { addRecord, hasCapacityForLane, laneKeyOf, openLane, skipRange } from "./lanes.ts";
 import * as limits from "./limits.ts";
-import { sizeOf } from "./ranges.ts";
 import { indexAt } from "./records.ts";
 import type { Budget, KeyRange, SourceRecords } from "./records.ts";
-import { wantedBelow } from "./redrive.ts";
 import type { Lane, Source } from "./state.ts";
+import { hasRoomForRows } from "./table/eviction.ts";
+
+/** Whether `advance` may have something to do. */
+export function isBehind(source: Source, records: SourceRecords): boolean {
+  return source.cursor < records.end || nextRedrivenPlace(source) <= source.cursor;
+}
 
 /**
  * Advances the cursor until a record needs a new lane, and returns that lane. The caller must add it to a list. If no
- * lane was opened, returns the reason why the cursor stopped. The cursor does not move beyond `to`.
+ * lane was opened, returns the reason why the cursor stopped. A redriven job gets its lane when the cursor
+ * reaches its place.
  */
 export function advance(
   source: Source,
   records: SourceRecords,
   budget: Budget,
   hasReservedLane?: (source: Source) => boolean,
-  to: number = Infinity,
 ): Lane | "end" | "reading" | "paused" {
   const { group, lanes } = source;
   const { changes, nowMs } = group.context;
+  const place = nextRedrivenPlace(source);
+  if (place <= source.cursor) return openRedriven(source);
   // With `order: "partition"`, a source has only one lane. While that lane is open, `Offer` advances the cursor as it
   // leases the records.
-  if (group.order === "partition" && lanes.size > 0) return "end";
-  const end = Math.min(records.end, to);
+  if (group.order === "partition" && lanes.has(0)) return "end";
+  // Any record may fail, and then needs a row. A group without held jobs continues, so that others cannot stop it.
+  const isTableFull = source.held.size > 0 && !hasRoomForRows(group, 1);
+  const end = Math.min(records.end, place);
   skipTo(source, Math.min(records.lowest, end));
   while (source.cursor < end) {
     const range = records.keysAt(source.cursor, "cursor");
@@ -38,10 +47,10 @@ export function advance(
       const known = lanes.get(key);
       if (known === undefined) {
         group.lacksLane = !hasCapacityForLane(group) && !hasReservedLane?.(source);
+        group.lacksRow = isTableFull && source.rows.get(offset) === undefined;
       }
-      if (known === undefined && group.lacksLane) {
-        // The lane limit has been reached. Check again on a timer, because this group is not notified when other groups
-        // close their lanes and free up capacity.
+      if (known === undefined && (group.lacksLane || group.lacksRow)) {
+        // Check again on a timer, because this group is not notified when other groups free up capacity.
         group.wakeAt(nowMs + limits.laneCapacityCheckMs);
         return "end";
       }
@@ -56,7 +65,7 @@ export function advance(
     skipTo(source, Math.min(range.to, end), range);
     if (--budget.steps < 0) return "paused";
   }
-  return "end";
+  return place <= source.cursor ? openRedriven(source) : "end";
 }
 
 /**
@@ -65,11 +74,14 @@ export function advance(
  */
 export function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
-  const gaps =
-    range === undefined
-      ? offset - source.cursor - sizeOf(wantedBelow(source, offset))
-      : range.gapsBelow(offset) - range.gapsBelow(source.cursor);
-  if (gaps > 0) source.group.context.changes.source(source);
-  countSkipped(source, offset - source.cursor - gaps, { from: source.cursor, to: offset });
+  const { cursor, cancelled, group } = source;
+  const gaps = range
+    ? range.gapsBelow(offset) - range.gapsBelow(cursor)
+    : cancelled.sizeIn(cursor, offset);
+  group.context.changes.source(source);
+  if (gaps < offset - cursor)
+    skipRange(source, offset - cursor - gaps, { from: cursor, to: offset });
+  // Compaction may have removed a job that has a row.
+  else if (source.rows.next(cursor) < offset) source.suspects.add({ from: cursor, to: offset });
   source.cursor = offset;
 }

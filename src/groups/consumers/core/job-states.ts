@@ -1,26 +1,38 @@
-/** Derives the states of a lane's records. See "The model" in `docs/internals/job-ids.md`. */
-import { isPostponed, knownBelow, waitsForAttempt } from "./lanes.ts";
-import { within, without } from "./ranges.ts";
-import type { Lane, Source } from "./state.ts";
-import type { Ranges } from "./values.ts";
+/** The states that clients see for unfinished jobs. See `docs/internals/jobs.md`. */
+import { knownBelow } from "./lanes.ts";
+import type { Group, Lane, Source } from "./state.ts";
+import { laneOfRow } from "./table/queries.ts";
+import { EXPIRIES, NO_ROW } from "./table/rows.ts";
 
 export type UnfinishedState = "waiting" | "delayed" | "active" | "retrying";
 
 /** What only the driver knows about a group. */
 export interface JobFacts {
-  /** The number of records that are stored at these offsets. It needs no read. */
-  countRecords(source: Source, offsets: Ranges): number;
+  /** The number of records in [`from`, `to`) that are stored and not cancelled. It needs no read. */
+  countRecords(source: Source, from: number, to: number): number;
   /** The lane's records below this offset have been handled, and their results wait for room. */
   handledTo(lane: Lane): number;
 }
 
-/** The state of the lane's first record. A postponed record is waiting again once it is due. */
+/** The state of the lane's first record.  A postponed job has a lane only once it is due, and is then waiting. */
 export function headStateOf(lane: Lane): UnfinishedState {
   if (lane.from < (lane.lease?.to ?? 0)) return "active";
   // A job stays active until its dead letter or its outputs are written.
   if (lane.isDoomed || lane.list === lane.source.group.deferred) return "active";
-  if (isPostponed(lane)) return waitsForAttempt(lane) ? "delayed" : "waiting";
-  return lane.failures + lane.expiries === 0 ? "waiting" : "retrying";
+  return lane.failures + lane.expiries === 0 || isPostponed(lane) ? "waiting" : "retrying";
+}
+
+/** Whether the lane's job last ended by postponing itself. */
+export function isPostponed({ row, expiries, isDoomed, source: { group } }: Lane): boolean {
+  if (row === NO_ROW || isDoomed) return false;
+  return group.rows.stateOf(row) === "postponed" && group.rows.get(row, EXPIRIES) === expiries;
+}
+
+export function heldStateOf(group: Group, row: number): UnfinishedState {
+  const lane = laneOfRow(group, row);
+  if (lane !== undefined) return headStateOf(lane);
+  if (group.rows.stateOf(row) === "retrying") return "retrying";
+  return group.postponedRows.has(row) ? "delayed" : "waiting";
 }
 
 /** The lane's records from this offset on are waiting. The earlier ones have the state of its first record. */
@@ -29,31 +41,34 @@ export function waitingFrom(lane: Lane, facts: JobFacts): number {
   return Math.max(lane.from + 1, lane.lease?.to ?? 0, facts.handledTo(lane));
 }
 
-/** The offsets in [`from`, `to`) that are neither cancelled nor left out of a redrive. */
-export function wantedIn(source: Source, from: number, to: number): Ranges {
-  const { choice, dead } = source.group;
-  const chosen = source === dead ? choice?.redriven : undefined;
-  const wanted = within(chosen ?? [{ from, to }], from, to);
-  const cancelled = source.cancelled?.within(from, to);
-  return cancelled === undefined ? wanted : without(wanted, cancelled);
-}
-
-/** Adds the source's unfinished records below `end` to `counts`. The cost does not depend on the unread records. */
+/** Counts the group's unfinished jobs below the partitions' ends. The cost depends only on the number of lanes. */
 export function countJobs(
-  source: Source,
-  end: number,
+  group: Group,
+  endOf: (source: Source) => number,
   facts: JobFacts,
-  counts: Record<UnfinishedState, number>,
-): void {
-  const countIn = (from: number, to: number): number =>
-    facts.countRecords(source, wantedIn(source, from, to));
-  // With this order, a lane does not list its offsets, and its `count` is an estimate.
-  const isSpan = source.group.order === "partition";
-  for (const lane of source.lanes.values()) {
-    const from = waitingFrom(lane, facts);
-    const started = isSpan ? countIn(lane.from, from) : knownBelow(lane, from);
-    counts[headStateOf(lane)] += started;
-    counts.waiting += isSpan ? countIn(from, source.cursor) : lane.count - started;
+): Record<UnfinishedState, number> {
+  const { heldCounts, postponedRows, rows } = group;
+  const counts = {
+    waiting: heldCounts.redriven + heldCounts.postponed - postponedRows.size,
+    delayed: postponedRows.size,
+    active: 0,
+    retrying: heldCounts.retrying,
+  };
+  for (const source of group.sources) {
+    for (const lane of source.lanes.values()) {
+      if (lane.row !== NO_ROW)
+        counts[rows.stateOf(lane.row) === "retrying" ? "retrying" : "waiting"] -= 1;
+      // With this order, a lane does not list its offsets, and its `count` is an estimate.
+      const isSpan = group.order === "partition" && !lane.isHeld;
+      const from = waitingFrom(lane, facts);
+      const started = isSpan ? facts.countRecords(source, lane.from, from) : knownBelow(lane, from);
+      counts[headStateOf(lane)] += started;
+      counts.waiting += isSpan
+        ? facts.countRecords(source, from, source.cursor)
+        : lane.count - started;
+    }
+    if (source !== group.dead)
+      counts.waiting += facts.countRecords(source, source.cursor, endOf(source));
   }
-  counts.waiting += countIn(source.cursor, end);
+  return counts;
 }

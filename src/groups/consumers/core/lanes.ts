@@ -1,18 +1,23 @@
 /** The life of a lane: it opens, gets records, finishes them, and closes. */
 import { Deque, firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
-import * as baseLimits from "../../../base/limits.ts";
+
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
-import { markUnknown } from "./outcomes.ts";
+
 import { clearProgress } from "./progress.ts";
-import { sizeOf } from "./ranges.ts";
-import { makeReady } from "./ready.ts";
+
+import { isRetry, makeReady, unpark } from "./ready.ts";
 import { holeAt, NO_KEY } from "./records.ts";
 import type { Hole, SourceRecords } from "./records.ts";
 import { releaseIds } from "./running-ids.ts";
 import { Lane } from "./state.ts";
 import type { Group, Source } from "./state.ts";
+import { addSpan } from "./spans.ts";
+import { schedule } from "./table/indexes.ts";
+import { copyOf } from "./table/queries.ts";
+import { NO_ROW } from "./table/rows.ts";
+import { end, type EndedState, endQueued, hold } from "./table/transitions.ts";
 
 /** The key of the lane to which a record belongs. */
 export function laneKeyOf({ order }: Group, offset: number, hash: number): number {
@@ -21,15 +26,15 @@ export function laneKeyOf({ order }: Group, offset: number, hash: number): numbe
 }
 
 /**
- * Whether the group has finished or cancelled every record in [`from`, `to`) whose key hashes to `hash`. Returns false
- * if `source` is undefined.
+ * Whether no record in [`from`, `to`) whose key hashes to `hash` is ahead of the cursor or in the lane of its key. The
+ * job may still be held. Returns false if `source` is undefined.
  */
 export function hasFinished(
   source: Source | undefined,
   { from, to }: { readonly from: number; readonly to: number },
   hash: number,
 ): boolean {
-  if (source?.cancelled !== undefined && source.cancelled.skip(from) >= to) return true;
+  if (source !== undefined && source.cancelled.skip(from) >= to) return true;
   if (source === undefined || source.cursor < to) return false;
   const key = laneKeyOf(source.group, from, hash);
   const own = source.lanes.get(key);
@@ -38,18 +43,31 @@ export function hasFinished(
   return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
 }
 
-/** Returns an offset below which all of the source's records are finished or cancelled, by the stored lanes. */
-export function lowestOf({ cursor, lanes, cancelled }: Source): number {
-  let lowest = cancelled?.skip(cursor) ?? cursor;
-  for (const { count, from, storedFrom = from } of lanes.values()) {
-    if (count > 0) lowest = Math.min(lowest, storedFrom);
+/** Returns an offset below which the group needs none of the source's records, by the stored state. */
+export function lowestOf(source: Source): number {
+  const { group } = source;
+  if (source === group.dead) return Math.min(source.held.next(0), group.wanted.next(0));
+  return Math.min(lowestInLanes(source), firstUncopied(source));
+}
+
+/** Like `lowestOf` for a partition, but without the held jobs. */
+export function lowestInLanes({ cursor, lanes, cancelled }: Source): number {
+  let lowest = cancelled.skip(cursor);
+  for (const { count, from, storedFrom = from, isHeld } of lanes.values()) {
+    if (count > 0 && !isHeld) lowest = Math.min(lowest, storedFrom);
   }
   return lowest;
 }
 
-/** The number of offsets in [`from`, `to`) that are cancelled. */
-export function cancelledIn({ cancelled }: Source, from: number, to: number): number {
-  return cancelled === undefined ? 0 : sizeOf(cancelled.within(from, to));
+/** The offset of the partition's first held job that has no copy, or Infinity. */
+export function firstUncopied(source: Source): number {
+  let first = Infinity;
+  source.held.visit(source.copiedBelow, (offset, row) => {
+    if (copyOf(source.group, row) < 0) first = offset;
+    else source.copiedBelow = offset + 1;
+    return first === Infinity;
+  });
+  return first;
 }
 
 /** The number of the lane's offsets in memory that are below `to`. */
@@ -69,9 +87,10 @@ export function isCancelledIn(lane: Lane, offset: number): boolean {
   return knownBelow(lane, offset + 1) === knownBelow(lane, offset);
 }
 
-export function hasCapacityForLane({ laneCount, context, owner }: Group, more = 1): boolean {
-  if (laneCount + more <= limits.groupLanesMin) return true;
-  return laneCount + more <= context.limits.groupLanesMax && context.lanes.admits(owner, more);
+export function hasCapacityForLane({ laneCount, heldLaneCount, context, owner }: Group): boolean {
+  const count = laneCount - heldLaneCount;
+  if (count < limits.groupLanesMin) return true;
+  return count < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
 }
 
 /**
@@ -80,11 +99,6 @@ export function hasCapacityForLane({ laneCount, context, owner }: Group, more = 
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
-  // Redriving selected dead letters can reopen a lane at an offset that was leased before. Treat all earlier leases as
-  // ended, so that a worker's late result for an old lease cannot finish a record of this new lane.
-  if (source === group.dead && group.choice !== undefined) {
-    lane.endedSerial = group.context.serial - 1;
-  }
   source.lanes.set(key, lane);
   source.pending += 1;
   group.laneCount += 1;
@@ -92,13 +106,13 @@ export function openLane(source: Source, key: number, offset: number): Lane {
   return lane;
 }
 
-/** Removes a lane that has no lease. */
+/** Removes a lane that has no lease. If it has a held job, that job waits in its row again. */
 export function dropLane(lane: Lane): void {
   const { source } = lane;
   const { group } = source;
   const { context } = group;
   unlink(lane);
-  unpark(lane);
+  unpark(group, lane.turnKey);
   releaseIds(lane);
   context.timers.delete(lane);
   context.offsetsKept -= lane.later?.length ?? 0;
@@ -107,6 +121,11 @@ export function dropLane(lane: Lane): void {
   source.pending -= lane.count;
   source.behind.delete(lane);
   source.lanes.delete(lane.key);
+  if (!lane.isHeld) return;
+  source.heldLaneCount -= 1;
+  group.heldLaneCount -= 1;
+  if (lane.row !== NO_ROW) schedule(group, lane.row);
+  if (group.dueSources.size > 0) group.wake();
 }
 
 export function isOpen(lane: Lane): boolean {
@@ -123,39 +142,6 @@ export function addRecord(lane: Lane, offset: number): void {
   lane.count += 1;
   source.pending += 1;
   if (lane.changedBytes === 0) source.group.context.changes.lane(lane);
-}
-
-/**
- * Whether `insertRecord` is possible. Results are cumulative and attempts belong to the first record, so nothing can go
- * before a record that is leased or has been tried.
- */
-export function canInsert(lane: Lane, offset: number): boolean {
-  if (!lane.hasHead || lane.known >= lane.source.group.context.limits.laneOffsetsMax) return false;
-  // A new leader would not look for the record below `cancelledTo`.
-  if (Math.min(offset, lane.from) < lane.cancelledTo) return false;
-  if (offset > lane.from) return offset >= lane.leasedTo;
-  return lane.lease === undefined && !isWaiting(lane) && !lane.isSuspect;
-}
-
-/** Adds a record that the cursor has passed, in offset order. The lane must not be in `Source.behind`. */
-export function insertRecord(lane: Lane, offset: number): void {
-  const { source, later, from } = lane;
-  const { order, context } = source.group;
-  if (order !== "partition") {
-    const offsets = [Math.max(from, offset), ...(later?.slice(0, later.length) ?? [])];
-    forgetBelow(lane, Infinity);
-    for (const each of offsets.toSorted((a, b) => a - b)) keepOffset(lane, each);
-  }
-  lane.count += 1;
-  source.pending += 1;
-  if (offset < from) {
-    lane.from = lane.leasedTo = offset;
-    lane.storedFrom = undefined;
-    lane.sinceMs = lane.suspectTo = 0;
-    lane.endedSerial = context.serial - 1;
-    requeue(lane);
-  }
-  context.changes.lane(lane);
 }
 
 /** Caches the offset of the lane's next record. Returns false if a limit on cached offsets is reached. */
@@ -181,23 +167,37 @@ export function keepOffset(lane: Lane, offset: number): void {
   lane.source.group.context.offsetsKept += 1;
 }
 
-/** Finishes the lane's records below `to`, which must be greater than `lane.from`. Call `requeue` afterwards. */
+/** The lane's first record leaves it, and waits in its row until `atMs`. Call `requeue` afterwards. */
+export function holdHead(lane: Lane, state: "retrying" | "postponed", atMs: number): void {
+  const { source, from } = lane;
+  hold(lane, state, atMs);
+  source.copiedBelow = Math.min(source.copiedBelow, from);
+  finish(lane, from + 1, "held");
+}
+
+const ENDED_STATES = { done: "finished", skipped: "deleted", cancelled: "cancelled" } as const;
+
+/**
+ * Takes the records below `to` out of the lane, and ends their rows. `to` must be greater than `lane.from`. For `dead`
+ * and `held`, the row has already changed. Call `requeue` afterwards.
+ */
 export function finish(
   lane: Lane,
   to: number,
-  outcome: "done" | "dead" | "skipped" | "cancelled",
+  outcome: "done" | "dead" | "skipped" | "cancelled" | "held",
 ): void {
+  if (outcome !== "dead" && outcome !== "held") endRows(lane, to, ENDED_STATES[outcome]);
+  const isSpan = lane.source.group.order === "partition" && !lane.isHeld;
   const { source, from } = lane;
   const { group } = source;
   const { context } = group;
-  const count =
-    group.order === "partition"
-      ? recordsBelow(lane, to, outcome === "done" ? 0 : 1)
-      : 1 + forgetBelow(lane, to);
+  const count = isSpan
+    ? recordsBelow(lane, to, outcome === "done" ? 0 : 1)
+    : 1 + forgetBelow(lane, to);
   lane.count -= count;
   source.pending -= count;
-  if (group.order === "partition") {
-    lane.from = source.cancelled?.skip(to) ?? to;
+  if (isSpan) {
+    lane.from = source.cancelled.skip(to);
     lane.hasHead = lane.count > 0;
   } else {
     const next = lane.later?.shift();
@@ -206,21 +206,29 @@ export function finish(
     if (next !== undefined) context.offsetsKept -= 1;
   }
   lane.sinceMs = lane.from < lane.leasedTo ? context.wallMs : 0;
-  lane.failures = lane.expiries = lane.expiredProbes = lane.notBeforeMs = 0;
-  lane.error = "";
+  lane.failures = lane.expiries = lane.expiredProbes = 0;
   lane.isDoomed = false;
   clearProgress(lane, to);
   lane.runsSinceMs = context.nowMs;
   group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
-  if (outcome === "cancelled") return;
-  // `countSkipped` also calls `markUnknown`, but not if `count` is 0. With `order: "partition"`, `count` is an
-  // estimate, and can be 0 even though a record was skipped.
-  if (outcome === "skipped") markUnknown(source.outcomes, to);
-  if (outcome === "dead") source.outcomes.deadBelow = Math.max(source.outcomes.deadBelow, to);
-  if (outcome === "skipped") countSkipped(source, count, { from, to });
-  else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
+  if (outcome === "cancelled" || outcome === "held") return;
+  if (outcome === "dead") source.deadBelow = Math.max(source.deadBelow, to);
+  if (outcome !== "skipped")
+    context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
+  else if (lane.isHeld) countSkipped(source, count, from);
+  else skipRange(source, count, { from, to });
+}
+
+function endRows(lane: Lane, to: number, state: EndedState): void {
+  const { source, from, row } = lane;
+  lane.row = NO_ROW;
+  if (row !== NO_ROW) end(source.group, row, state);
+  if (lane.isHeld || source.rows.size === 0) return;
+  if (source.group.order === "partition") endQueued(source, from, to, state);
+  else
+    for (const at of [from, ...(lane.laterBelow(to) ?? [])]) endQueued(source, at, at + 1, state);
 }
 
 /** Removes the lane's cached offsets below `to`, and returns how many were removed. */
@@ -238,9 +246,9 @@ function forgetBelow({ later, source }: Lane, to: number): number {
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
-  const above = source.cursor - to - cancelledIn(source, to, source.cursor);
+  const above = source.cursor - to - source.cancelled.sizeIn(to, source.cursor);
   if (above === 0) return count;
-  const below = to - from - cancelledIn(source, from, to);
+  const below = to - from - source.cancelled.sizeIn(from, to);
   const estimate = Math.floor((count * below) / (below + above));
   return Math.min(count - 1, Math.max(least, estimate));
 }
@@ -249,7 +257,7 @@ function recordsBelow({ from, count, source }: Lane, to: number, least: number):
 export function passHole(lane: Lane, { to, isGap }: Hole): void {
   const { cursor, group, cancelled } = lane.source;
   // A lane ends with a record, so a gap there normally means that one was lost. It may also have been cancelled.
-  if (isGap && to >= cursor && !isWaiting(lane) && cancelled?.has(cursor - 1) === true) {
+  if (isGap && to >= cursor && !isWaiting(lane) && cancelled.has(cursor - 1)) {
     finish(lane, cursor, "cancelled");
     return;
   }
@@ -259,78 +267,39 @@ export function passHole(lane: Lane, { to, isGap }: Hole): void {
     finish(lane, Math.min(to, cursor), "skipped");
     return;
   }
+  lane.source.suspects.add({ from: lane.from, to });
   lane.from = to;
   group.context.changes.lane(lane);
 }
 
-/**
- * Skips the lane's first record because it is no longer in the log. Clears that record's backoff, so that the next
- * record is not delayed.
- */
+/** Skips the lane's first record because it is no longer in the log. */
 export function skipHead(lane: Lane, records: SourceRecords): void {
-  lane.notBeforeMs = 0;
-  if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
+  const isSpan = lane.source.group.order === "partition" && !lane.isHeld;
+  if (isSpan) passHole(lane, holeAt(records, lane.from, "front"));
   else finish(lane, lane.from + 1, "skipped");
   requeue(lane);
 }
 
-/** Clears the lane's error after its first record was erased, because the error may quote that record. */
-export function forgetError(lane: Lane): void {
-  if (lane.error === "") return;
-  lane.error = "";
-  lane.source.group.context.changes.lane(lane);
+/** Whether the lane's first record runs again, is to be dead-lettered, or has outputs that wait for room. */
+export function isWaiting(lane: Lane): boolean {
+  return isRetry(lane) || lane.isDoomed || lane.list === lane.source.group.deferred;
 }
 
-/**
- * Whether the lane's first record has had a failure or lease expiry, was postponed, is to be dead-lettered, or has
- * outputs that wait for room.
- */
-export function isWaiting({
-  failures,
-  expiries,
-  notBeforeMs,
-  isDoomed,
-  list,
-  source,
-}: Lane): boolean {
-  return failures + expiries + notBeforeMs > 0 || isDoomed || list === source.group.deferred;
+/** Notes that records in the range were deleted or erased before the group had finished them. */
+export function forgetRange(source: Source, range: GroupRange): void {
+  addSpan(source, "forgotten", range);
+  if (source.rows.size > 0) source.suspects.add(range);
 }
 
-/** Whether the lane's first record is delayed because its handler postponed it, rather than because it failed. */
-export function isPostponed({
-  failures,
-  expiredProbes,
-  notBeforeMs,
-  wasPostponed,
-  isDoomed,
-}: Lane): boolean {
-  return notBeforeMs > 0 && !isDoomed && (wasPostponed || failures + expiredProbes === 0);
+/** Forgets a range that had `count` unfinished records. With `order: "partition"`, that is an estimate. */
+export function skipRange(source: Source, count: number, range: GroupRange): void {
+  forgetRange(source, range);
+  countSkipped(source, count, range.from);
 }
 
-/** Whether the lane is only waiting for its retry delay to elapse. */
-export function waitsForAttempt({ lease, list, notBeforeMs }: Lane): boolean {
-  return lease === undefined && list === undefined && notBeforeMs > 0;
-}
-
-/** Ends the wait for the next attempt. Returns false if the lane is not waiting. */
-export function retryNow(lane: Lane): boolean {
-  const { wallMs, changes } = lane.source.group.context;
-  if (!isOpen(lane) || lane.notBeforeMs <= wallMs) return false;
-  lane.notBeforeMs = 0;
-  changes.lane(lane);
-  requeue(lane);
-  return true;
-}
-
-/** Adds `count` to the counters of skipped records. The skipped records must all lie between `from` and `to`. */
-export function countSkipped(source: Source, count: number, { from, to }: GroupRange): void {
+/** Adds `count` to the counters of skipped records. `from` is the offset of the first. */
+export function countSkipped(source: Source, count: number, from: number): void {
   if (count === 0) return;
-  markUnknown(source.outcomes, to);
-  countMarked(source, count, from);
-}
-
-/** Like `countSkipped`, for records whose outcomes are already marked as unknown. */
-export function countMarked(source: Source, count: number, from: number): void {
   source.group.lastSkip = { source, offset: from };
   const { changes } = source.group.context;
   source.skipped += count;
@@ -338,7 +307,7 @@ export function countMarked(source: Source, count: number, from: number): void {
   changes.reportOf(source.group).skipped += count;
 }
 
-/** Moves a lane to the list or timer that matches its state, or closes it if it is empty. Ignores a leased lane. */
+/** Moves a lane to the list that matches its state, or closes it if it is empty. Ignores a leased lane. */
 export function requeue(lane: Lane): void {
   if (lane.lease !== undefined) return;
   const { group } = lane.source;
@@ -350,20 +319,11 @@ export function requeue(lane: Lane): void {
     return;
   }
   unlink(lane);
-  unpark(lane);
+  unpark(group, lane.turnKey);
   releaseIds(lane);
   context.timers.delete(lane);
-  const waitMs = Math.min(lane.notBeforeMs - context.wallMs, baseLimits.laneDelayMsMax);
+
   if (!lane.hasHead) group.starved.push(lane);
   else if (lane.isDoomed) group.doomed.push(lane);
-  else if (waitMs > 0) context.timers.set(lane, context.endOfWait(waitMs));
   else makeReady(lane);
-}
-
-/** Unblocks the lanes that were waiting for another lane with this key, so they can be leased. See `parkIfTwinned`. */
-export function unpark({ key, source: { group } }: Lane): void {
-  const parked = group.parked.get(key);
-  if (parked === undefined) return;
-  group.parked.delete(key);
-  while (parked.first !== undefined) makeReady(parked.first);
 }

@@ -1,12 +1,12 @@
 /** Starts, extends and ends leases. */
-import { markOf } from "./early-letters.ts";
-import { unpark } from "./lanes.ts";
+
+import { dropLane } from "./lanes.ts";
 import * as limits from "./limits.ts";
-import { List, unlink } from "./list.ts";
+import { unlink } from "./list.ts";
 import { clearProgress } from "./progress.ts";
-import { isBeforeMark } from "./redrive-marks.ts";
+import { unpark } from "./ready.ts";
 import { requestKey } from "./state.ts";
-import type { Grant, Group, Lane, LaneLease } from "./state.ts";
+import type { Grant, Group, Lane, LaneLease, Source } from "./state.ts";
 import type { GrantValue } from "./values.ts";
 
 /**
@@ -35,6 +35,7 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
   const { grant } = lease;
   unlink(lane);
   lane.lease = lease;
+  if (lane.isHeld && lane.turnKey >= 0) (lane.home.runningHeldKeys ??= new Set()).add(lane.turnKey);
   grant.lanes.add(lane);
   group.leaseCount += 1;
   lane.runsSinceMs = group.context.nowMs;
@@ -77,7 +78,8 @@ export function endLease(lane: Lane): void {
   grant.lanes.delete(lane);
   if (grant.lanes.size === 0) group.grants.delete(requestKey(grant));
   group.slow.delete(lane);
-  unpark(lane);
+  if (lane.isHeld) lane.home.runningHeldKeys?.delete(lane.turnKey);
+  unpark(group, lane.turnKey);
   const { holders } = group.context;
   const holder = holders.get(grant.process);
   if (holder === undefined) return;
@@ -92,28 +94,13 @@ function countLease({ holders }: Group, worker: string, more: number): void {
   else holders.set(worker, count);
 }
 
-/**
- * Preserves per-key order during a redrive, when a key can have both a dead-letter lane and a normal lane (its twin).
- * If the other lane must go first, moves this lane to `Group.parked` and returns true.
- *
- * A dead letter is delivered after the records that were appended before its redrive. It is delivered before newer
- * records, because a steady stream of them would otherwise delay it forever.
- */
-export function parkIfTwinned(lane: Lane): boolean {
-  const { key, source } = lane;
-  const { group } = source;
-  const letter = key < 0 ? undefined : group.dead.lanes.get(key);
-  if (letter === undefined) return false;
-  const parked = group.parked.get(key) ?? new List<Lane>();
-  const twins = group.partitions.flatMap(({ lanes }) => lanes.get(key) ?? []);
-  const mark = markOf(group, letter.from);
-  const isEarly = twins.some((twin) => isBeforeMark(twin, mark));
-  const mustWait =
-    letter === lane
-      ? isEarly || twins.some(({ lease }) => lease !== undefined)
-      : letter.lease !== undefined || (letter.list === parked && !isEarly);
-  if (!mustWait) return false;
-  group.parked.set(key, parked);
-  parked.push(lane);
-  return true;
+/** Ends all leases of a source, and removes its lanes. */
+export function dropLanes(source: Source): void {
+  for (const lane of source.lanes.values()) {
+    endLease(lane);
+    dropLane(lane);
+  }
+  const change = source.group.context.changes.source(source);
+  change.isCleared = true;
+  change.lanes = [];
 }

@@ -1,55 +1,81 @@
-import { firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
+import { OffsetMap } from "./offset-map.ts";
 
-/** A mutable set of offsets. Unlike the functions of `ranges.ts`, it stays cheap with thousands of ranges. */
+/** A mutable set of offsets. Unlike the functions of `ranges.ts`, it stays cheap with millions of ranges. */
 export class OffsetSet {
-  readonly #ranges: GroupRange[];
+  /** Maps the end of each range to its start. */
+  readonly #starts = new OffsetMap();
 
   constructor(ranges: readonly GroupRange[] = []) {
-    this.#ranges = [...ranges];
+    for (const range of ranges) this.add(range);
   }
 
-  get ranges(): readonly GroupRange[] {
-    return this.#ranges;
+  get rangeCount(): number {
+    return this.#starts.size;
+  }
+
+  /** The offset after the highest one in the set, or 0. */
+  get end(): number {
+    return Math.max(0, this.#starts.last);
   }
 
   has(offset: number): boolean {
-    return this.skip(offset) > offset;
+    return this.next(offset) === offset;
+  }
+
+  /** The first offset at or after `offset` that is in the set, or Infinity. */
+  next(offset: number): number {
+    if (this.#starts.size === 0) return Infinity;
+    return Math.max(offset, this.#starts.get(this.#starts.next(offset + 1)) ?? Infinity);
   }
 
   /** The first offset at or after `offset` that is not in the set. */
   skip(offset: number): number {
-    const range = this.#ranges[this.#firstBeyond(offset)];
-    return range !== undefined && range.from <= offset ? range.to : offset;
+    return this.has(offset) ? this.#starts.next(offset + 1) : offset;
   }
 
-  /** The part of the set in [`from`, `to`). */
-  within(from: number, to: number): readonly GroupRange[] {
+  /** The start of the range that has this offset. */
+  startOf(offset: number): number {
+    return this.#starts.get(this.#starts.next(offset + 1)) ?? offset;
+  }
+
+  /** The first `countMax` ranges of the set in [`from`, `to`). */
+  within(from = 0, to = Infinity, countMax = Infinity): GroupRange[] {
     const found: GroupRange[] = [];
-    for (let at = this.#firstBeyond(from); from < to && at < this.#ranges.length; at++) {
-      const range = this.#ranges[at] as GroupRange;
-      if (range.from >= to) break;
-      const isWhole = range.from >= from && range.to <= to;
-      found.push(
-        isWhole ? range : { from: Math.max(range.from, from), to: Math.min(range.to, to) },
-      );
-    }
+    if (from >= to) return found;
+    this.#starts.visit(from + 1, (end, start) => {
+      if (start >= to) return false;
+      return found.push({ from: Math.max(start, from), to: Math.min(end, to) }) < countMax;
+    });
     return found;
   }
 
-  add({ from, to }: GroupRange): void {
-    const ranges = this.#ranges;
-    const first = this.#firstBeyond(from - 1);
-    let end = first;
-    while ((ranges[end]?.from ?? Infinity) <= to) end += 1;
-    ranges.splice(first, end - first, {
-      from: Math.min(from, ranges[first]?.from ?? from),
-      to: Math.max(to, ranges[end - 1]?.to ?? to),
-    });
+  /** The number of offsets in [`from`, `to`). */
+  sizeIn(from: number, to: number): number {
+    return this.#starts.size === 0 || from >= to ? 0 : this.#sizeBelow(to) - this.#sizeBelow(from);
   }
 
-  #firstBeyond(offset: number): number {
-    const ranges = this.#ranges;
-    return firstIndexWhere(ranges.length, (at) => (ranges[at] as GroupRange).to > offset);
+  add({ from, to }: GroupRange): void {
+    if (from >= to) return;
+    const start = this.#starts.get(this.#starts.next(from)) ?? from;
+    const end = this.skip(to);
+    this.delete({ from: Math.min(start, from), to: end });
+    this.#starts.set(end, Math.min(start, from));
+  }
+
+  delete({ from, to }: GroupRange): void {
+    const starts = this.#starts;
+    for (let end = starts.next(from + 1); from < to && end < Infinity; end = starts.next(end + 1)) {
+      const start = starts.get(end) as number;
+      if (start >= to) return;
+      if (end > to) starts.set(end, to);
+      else starts.delete(end);
+      if (start < from) starts.set(from, start);
+    }
+  }
+
+  #sizeBelow(to: number): number {
+    const start = this.#starts.get(this.#starts.next(to)) ?? to;
+    return this.#starts.differenceBelow(to) + Math.max(0, to - start);
   }
 }

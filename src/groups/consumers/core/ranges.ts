@@ -1,10 +1,14 @@
 /** Sets of offsets. */
 import { firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
-import type { Choice, Ranges, RedriveMark } from "./values.ts";
+import type { Ranges } from "./values.ts";
 
 /** Merges ranges into a sorted list without overlaps. The input may be unsorted and may contain empty ranges. */
 export function unionOf(...ranges: GroupRange[]): Ranges {
+  return merged(ranges);
+}
+
+function merged(ranges: GroupRange[]): Ranges {
   const union: { from: number; to: number }[] = [];
   for (const { from, to } of ranges.sort((one, other) => one.from - other.from)) {
     const last = union.at(-1);
@@ -21,7 +25,7 @@ export function within(ranges: Ranges, from: number, to: number): Ranges {
 }
 
 export function without(ranges: Ranges, removed: Ranges): Ranges {
-  return complementOf(unionOf(...complementOf(ranges), ...removed));
+  return complementOf(merged(complementOf(ranges).concat(removed)));
 }
 
 export function includes(ranges: Ranges, offset: number): boolean {
@@ -33,13 +37,8 @@ export function sizeOf(ranges: Ranges): number {
   return ranges.reduce((size, { from, to }) => size + to - from, 0);
 }
 
-export function rangesIn(choice: Choice | undefined): number {
-  return choice === undefined ? 0 : choice.settled.length + choice.redriven.length;
-}
-
-/** The number of integers that the marks take to store. */
-export function numbersIn(marks: readonly RedriveMark[]): number {
-  return marks.reduce((sum, { letters, ends }) => sum + 2 + 2 * letters.length + ends.length, 0);
+export function rangeOf(offset: number): GroupRange {
+  return { from: offset, to: offset + 1 };
 }
 
 function complementOf(ranges: Ranges): Ranges {

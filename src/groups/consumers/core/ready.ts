@@ -1,9 +1,12 @@
 /** Sorts the lanes that can be leased into their group's lists. */
-import type { Lane } from "./state.ts";
+import type { Group, Lane } from "./state.ts";
+import { NO_ROW } from "./table/rows.ts";
 
 /** Whether the lane's first record runs again after a failure, an expired lease or a postponement. */
-export function isRetry({ failures, expiries, notBeforeMs }: Lane): boolean {
-  return failures + expiries + notBeforeMs > 0;
+export function isRetry({ failures, expiries, row, source }: Lane): boolean {
+  return (
+    failures + expiries > 0 || (row !== NO_ROW && source.group.rows.stateOf(row) !== "redriven")
+  );
 }
 
 export function makeReady(lane: Lane): void {
@@ -12,9 +15,20 @@ export function makeReady(lane: Lane): void {
   else (isRetry(lane) ? group.retries : group.ready).push(lane);
 }
 
-/** The order in which the lanes' first records are cheapest to read. Dead letters come last. */
+/** Unblocks the lanes that were waiting for another job with this key. See `parkUnlessNext`. */
+export function unpark(group: Group, key: number): void {
+  const parked = group.parked.size === 0 ? undefined : group.parked.get(key);
+  if (parked === undefined) return;
+  group.parked.delete(key);
+  while (parked.first !== undefined) makeReady(parked.first);
+  group.wake();
+}
+
+/** The order of the queue. It is also that in which the lanes' first records are cheapest to read. */
 export function byPosition(one: Lane, other: Lane): number {
-  const rankOf = ({ source }: Lane): number =>
-    source === source.group.dead ? source.group.partitions.length : source.partition;
-  return rankOf(one) - rankOf(other) || one.from - other.from;
+  return (
+    one.home.partition - other.home.partition ||
+    (one.place ?? one.from) - (other.place ?? other.from) ||
+    Number(other.isHeld) - Number(one.isHeld)
+  );
 }

@@ -1,42 +1,30 @@
-/** Selects the dead letters that a redrive delivers to the group again. `redrive-marks.ts` decides when. */
-import { assert, firstIndexWhere, limitError, rejected } from "#base";
-import type { GroupRange } from "#base";
-import * as baseLimits from "../../../base/limits.ts";
-import { isUnstarted } from "./early-letters.ts";
-import { wantedIn } from "./job-states.ts";
-import {
-  canInsert,
-  dropLane,
-  hasCapacityForLane,
-  insertRecord,
-  isWaiting,
-  laneKeyOf,
-  lowestOf,
-  openLane,
-  requeue,
-} from "./lanes.ts";
-import * as limits from "./limits.ts";
-import { markDiscarded } from "./outcomes.ts";
-import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
-import { gapRange, indexAt } from "./records.ts";
-import type { KeyRange, SourceRecords } from "./records.ts";
-import { mayOpenEarly } from "./redrive-marks.ts";
-import type { Group, Lane, Source } from "./state.ts";
-import type { Choice, Ranges } from "./values.ts";
+/**
+ * Redrives and discards dead letters. Both mark the letters as `settled`. A redrive also marks them as `wanted`, and
+ * `reviveWanted` then makes their jobs join the queue, in order and as room allows.
+ */
+import { rejected } from "#base";
+import type { EntryId, GroupRange, LeasedRecord } from "#base";
+import { cancelRow } from "./cancel.ts";
+import { countSkipped, hasFinished } from "./lanes.ts";
+import { dropLanes } from "./leases.ts";
+import { rangeOf, sizeOf, unionOf, within, without } from "./ranges.ts";
+import { type Budget, holeAt, type SourceRecords } from "./records.ts";
+import { addSpan, removeSpan } from "./spans.ts";
+import type { Group, Source } from "./state.ts";
+import { hasRoomForRows, makeRoomForSpans, spansFull } from "./table/eviction.ts";
+import { homeOf } from "./table/queries.ts";
+import { CONTENT, NO_ROW } from "./table/rows.ts";
+import * as transitions from "./table/transitions.ts";
+import type { Letter, Naming } from "./table/transitions.ts";
+import type { Ranges } from "./values.ts";
+
+const CANCELLED_ROWS_PER_STEP = 1_024;
 
 /** The topic of a group's dead letters. */
 export interface Letters {
   readonly topicId: number;
   readonly lowest: number;
   readonly end: number;
-  /** The key hashes of the letters that `lettersBehind` lists, by offset, if they have been read. */
-  readonly keyHashes?: ReadonlyMap<number, number> | undefined;
-}
-
-/** A letter below the cursor, and the key of the lane that it joins. */
-interface Placement {
-  readonly offset: number;
-  readonly key: number;
 }
 
 export interface LetterChange {
@@ -44,249 +32,159 @@ export interface LetterChange {
   readonly discard: readonly GroupRange[];
 }
 
-export interface ChosenLetters extends LetterChange {
-  /**
-   * The letters that were to be redriven, and are still dead. It has all of them if any can neither be read by the cursor
-   * nor be put into a lane. The driver then redrives copies, which are ahead of the cursor.
-   */
-  readonly blocked: Ranges;
+/** What a dead letter claims about its job. Clients can append letters too. */
+export interface LetterClaims extends Letter {
+  readonly naming: Naming | undefined;
+  readonly timestampMs: number;
+  /** A committed entry that is no older than the job's record. */
+  readonly entry: EntryId;
 }
 
-export function settledOf({ choice, dead }: Group): Ranges {
-  return choice?.settled ?? unionOf({ from: 0, to: dead.redriveTo });
+/** What only the driver knows about a redrive. */
+export interface RedriveFacts {
+  readonly letters: SourceRecords;
+  claimsOf(letter: LeasedRecord): LetterClaims;
+  /** The end of a partition. */
+  endOf(source: Source): number;
+}
+
+/** Binds the group to the topic of its dead letters. Call it before anything refers to a letter's offset. */
+export function useLetters({ dead, context }: Group, topicId: number): void {
+  if (dead.lettersTopicId === topicId) return;
+  dead.lettersTopicId = topicId;
+  context.changes.source(dead);
 }
 
 /**
- * Returns the offset ranges that the source still has to read below `to`. In a selective redrive, these include only
- * the selected dead letters. Cancelled offsets are excluded.
+ * Redrives and discards the requested dead letters, ignoring those that are settled. `countOpen` counts the other
+ * letters in a range. If it throws, nothing has changed.
  */
-export function wantedBelow(source: Source, to: number): Ranges {
-  return wantedIn(source, source.cursor, to);
-}
-
-/**
- * Redrives and discards the requested dead letters, ignoring those that were already redriven or discarded. Returns the
- * ranges that were affected. If it throws, nothing has changed.
- */
-export function chooseLetters(group: Group, letters: Letters, asked: LetterChange): ChosenLetters {
-  const { topicId, lowest, end, keyHashes } = letters;
-  const { dead, context } = group;
-  const openIn = (ranges: readonly GroupRange[]): Ranges =>
-    without(within(unionOf(...ranges), lowest, end), settledOf(group));
-  const redrive = openIn(asked.redrive);
-  const discard = openIn(asked.discard);
-  if (redrive.length + discard.length === 0) return { redrive, discard, blocked: [] };
-  if (sizeOf(without(redrive, discard)) < sizeOf(redrive)) {
+export function settleLetters(
+  group: Group,
+  { topicId, lowest, end }: Letters,
+  asked: LetterChange,
+  countOpen: (range: GroupRange) => number,
+): { readonly redriven: number; readonly discarded: number } {
+  const { dead, settled } = group;
+  const redrive = within(unionOf(...asked.redrive), lowest, end);
+  const discard = within(unionOf(...asked.discard), lowest, end);
+  const both = without(redrive, without(redrive, discard));
+  if (both.some(({ from, to }) => settled.skip(from) < to)) {
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
-  const first = redrive[0]?.from;
-  // To redrive a dead letter that the group has already read past, its cursor in the dead-letter topic moves back, which
-  // closes the open lanes. That does not redeliver finished dead letters, because the group reads only the selected
-  // offsets. If a lane has begun its first letter, the cursor stays, and the letters are put into lanes instead.
-  const passed = first !== undefined && first < dead.cursor ? [...dead.lanes.values()] : [];
-  const placed = passed.some(hasBegun) ? placementsOf(group, redrive, keyHashes) : [];
-  let unfinishedFrom = dead.cursor;
-  for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
-  const selected = group.choice?.redriven ?? settledOf(group);
-  const running =
-    passed.length > 0 ? unfinishedIn(group, selected) : within(selected, unfinishedFrom, Infinity);
-  if (placed === undefined || running === undefined) {
-    return { ...chooseLetters(group, letters, { redrive: [], discard }), blocked: redrive };
+  const isNew = ({ from, to }: GroupRange): boolean => !settled.has(from - 1) && !settled.has(to);
+  const more = [...redrive, ...discard].filter(isNew).length;
+  if (more > 0 && !makeRoomForSpans(group, more)) throw spansFull(group);
+  const countIn = (ranges: Ranges): number =>
+    ranges.reduce((sum, each) => sum + countOpen(each), 0);
+  const counts = { redriven: countIn(redrive), discarded: countIn(discard) };
+  useLetters(group, topicId);
+  for (const { from, to } of discard) {
+    for (const row of dead.rows.values(from, to)) {
+      const letter = group.rows.get(row, CONTENT);
+      if (!settled.has(letter)) transitions.end(group, row, "discarded");
+    }
+    addSpan(dead, "settled", { from, to });
   }
-  const choice = {
-    settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
-    redriven: unionOf(...running, ...redrive),
-  };
-  checkCapacity(group, choice);
-  setChoice(group, choice);
-  markDiscarded(dead.outcomes, discard);
-  for (const each of placed) place(group, each);
-  for (const lane of placed.length > 0 ? [] : passed) {
-    dropLane(lane);
-    context.changes.lane(lane);
+  for (const range of redrive) {
+    for (const open of without([range], settled.within(range.from, range.to))) {
+      addSpan(dead, "wanted", open);
+    }
+    addSpan(dead, "settled", range);
   }
-  if (dead.lanes.size === 0) dead.cursor = choice.redriven[0]?.from ?? dead.cursor;
-  dead.redriveTopicId = topicId;
-  dead.redriveTo = Math.max(dead.cursor, choice.redriven.at(-1)?.to ?? 0);
-  context.changes.group(group);
   group.wake();
-  return { redrive, discard, blocked: [] };
+  return counts;
 }
 
-/**
- * Settles blocked letters whose copies are in the same entry. The state is as if they had been redriven and had failed
- * again. If it throws, nothing has changed.
- */
-export function settleCopied(group: Group, letters: Ranges): void {
-  const { choice: before, dead, context } = group;
-  assert(before !== undefined, "only a selective redrive blocks letters");
-  const choice = { ...before, settled: unionOf(...before.settled, ...letters) };
-  checkCapacity(group, choice);
-  setChoice(group, choice);
-  dead.outcomes.deadBelow = Math.max(dead.outcomes.deadBelow, letters.at(-1)?.to ?? 0);
-  context.changes.group(group);
-}
-
-/**
- * Lists the requested letters whose keys `chooseLetters` needs, because they are behind a running redrive. Empty if
- * there are too many.
- */
-export function lettersBehind(
+/** Makes wanted jobs join the queue. Only letters without a row are read. Returns why it has stopped. */
+export function reviveWanted(
   group: Group,
-  asked: readonly GroupRange[],
-  lowest: number,
-): number[] {
-  const { lanes, cursor } = group.dead;
-  const behind = without(within(unionOf(...asked), lowest, cursor), settledOf(group));
-  return lanes.size === 0 ? [] : (offsetsIn(behind) ?? []);
+  facts: RedriveFacts,
+  budget: Budget,
+): "done" | "paused" | "reading" | "full" {
+  const { dead, wanted, context } = group;
+  const { letters } = facts;
+  removeSpan(dead, "wanted", { from: 0, to: letters.lowest });
+  let next = wanted.next(0);
+  try {
+    for (; next < Infinity; next = wanted.next(next + 1)) {
+      if (--budget.steps < 0 || !context.changes.hasCapacity) return "paused";
+      // A group without held jobs always gets one, so that other topics cannot stop its redrive.
+      if (dead.held.size > 0 && !hasRoomForRows(group, 1)) return "full";
+      let row = dead.rows.get(next);
+      if (row === undefined) {
+        const found = letters.recordAt(next, "cursor");
+        if (found === undefined || found.kind === "unreadable") return "reading";
+        if (found.kind === "gone") {
+          next = holeAt(letters, next, "cursor").to - 1;
+          continue;
+        }
+        row = rowForLetter(group, facts.claimsOf(found.record));
+      }
+      const home = homeOf(group, row);
+      transitions.redrive(group, row, Math.max(facts.endOf(home), home.cursor));
+    }
+    return "done";
+  } finally {
+    removeSpan(dead, "wanted", { from: 0, to: next });
+  }
 }
 
 /**
- * Redrives one unsettled dead letter that is behind a running redrive. Puts it into a lane, which is cheaper than moving
- * the cursor back. Returns false, and changes nothing, if that is unnecessary or impossible.
+ * Makes the row of a dead job from its letter. The letter speaks for the job at its position only if the group has
+ * forgotten that job. Otherwise a reset has replayed the job since, or the letter is foreign, and it runs on its own.
  */
-export function redriveBehind(group: Group, offset: number, keyHash: number): boolean {
-  const { dead, context, choice: before } = group;
-  if (before === undefined || offset >= dead.cursor || dead.lanes.size === 0) return false;
-  const [placed] = placementsOf(group, [rangeOf(offset)], new Map([[offset, keyHash]])) ?? [];
-  if (placed === undefined) return false;
-  const { key } = placed;
-  // Deselect the finished letters. That is essential only for a key, whose letters would seem to belong to the lane.
-  const running = unfinishedIn(group, before.redriven) ?? (key < 0 ? before.redriven : undefined);
-  if (running === undefined) return false;
-  const choice = {
-    settled: unionOf(...before.settled, rangeOf(offset)),
-    redriven: unionOf(...running, rangeOf(offset)),
-  };
-  checkCapacity(group, choice);
-  setChoice(group, choice);
-  context.changes.group(group);
-  place(group, placed);
-  return true;
+function rowForLetter(group: Group, claims: LetterClaims): number {
+  const { position, keyHash, naming } = claims;
+  const source = group.partitions[claims.partition];
+  const isOwn = source !== undefined && isForgotten(source, position, keyHash);
+  const partition = source?.partition ?? 0;
+  const row = transitions.adopt(group, { partition, position: isOwn ? position : -1, keyHash });
+  if (isOwn && naming !== undefined && group.ownsIds)
+    transitions.nameFromLetter(group, row, naming, claims);
+  transitions.bury(group, row, keyHash, 0)(claims);
+  return row;
 }
 
-/** Finds a lane for each of the letters that is below the cursor. Undefined unless all of them fit. */
-function placementsOf(
-  group: Group,
-  letters: Ranges,
-  keyHashes: Letters["keyHashes"],
-): Placement[] | undefined {
-  const { dead, context } = group;
-  const offsets = offsetsIn(within(letters, 0, dead.cursor));
-  if (offsets === undefined) return undefined;
-  const placements: Placement[] = [];
-  const sizes = new Map<number, number>();
-  let newLanes = 0;
-  for (const offset of offsets) {
-    const keyHash = keyHashes?.get(offset);
-    if (keyHash === undefined) return undefined;
-    const key = laneKeyOf(group, offset, keyHash);
-    const lane = dead.lanes.get(key);
-    const size = sizes.get(key) ?? lane?.known ?? 0;
-    if (lane !== undefined && !canInsert(lane, offset)) return undefined;
-    if (size >= context.limits.laneOffsetsMax) return undefined;
-    if (size === 0) newLanes += 1;
-    sizes.set(key, size + 1);
-    placements.push({ offset, key });
-  }
-  const fits =
-    newLanes === 0 || (hasCapacityForLane(group, newLanes) && mayOpenEarly(group, newLanes));
-  return fits ? placements : undefined;
+/** Whether a dead letter without a row can be that of the job at this position. */
+export function isForgotten(source: Source, position: number, keyHash: number): boolean {
+  if (!source.forgotten.has(position) || source.rows.get(position) !== undefined) return false;
+  return !source.cancelled.has(position) && hasFinished(source, rangeOf(position), keyHash);
 }
 
-function place({ dead, context }: Group, { offset, key }: Placement): void {
-  const shared = dead.lanes.get(key);
-  if (shared !== undefined) {
-    insertRecord(shared, offset);
-    return;
-  }
-  const lane = openLane(dead, key, offset);
-  context.changes.lane(lane);
-  requeue(lane);
-}
-
-function offsetsIn(ranges: Ranges): number[] | undefined {
-  if (sizeOf(ranges) > limits.placedLettersMax) return undefined;
-  return ranges.flatMap(({ from, to }) => Array.from({ length: to - from }, (_, at) => from + at));
-}
-
-function hasBegun(lane: Lane): boolean {
-  return lane.lease !== undefined || !isUnstarted(lane) || isWaiting(lane);
-}
-
-/** The unfinished part of the `selected` letters. Undefined if their offsets are not all in memory, or are too many. */
-function unfinishedIn({ dead, order }: Group, selected: Ranges): Ranges | undefined {
-  const lanes = [...dead.lanes.values()];
-  // With the order "partition", the lane does not list its offsets.
-  if (order === "partition") return within(selected, lanes[0]?.from ?? dead.cursor, Infinity);
-  if (dead.behind.size > 0 || dead.pending > limits.groupLanesMax) return undefined;
-  const offsets = lanes.flatMap(({ hasHead, from, later }) =>
-    hasHead ? [from, ...(later?.slice(0, later.length) ?? [])] : [],
-  );
-  const open = unionOf(...offsets.map(rangeOf));
-  if (open.length > baseLimits.letterRangesMax) return undefined;
-  return unionOf(...open, ...within(selected, dead.cursor, Infinity));
-}
-
-function rangeOf(from: number): GroupRange {
-  return { from, to: from + 1 };
-}
-
-/** Whether the group has redriven dead letters that it has not ended. */
-export function isRedriving({ dead }: Group): boolean {
-  return dead.pending > 0 || lowestOf(dead) < dead.redriveTo;
-}
-
-export function setChoice(group: Group, choice: Choice | undefined): void {
-  group.context.letterRanges.add(group.owner, rangesIn(choice) - rangesIn(group.choice));
-  group.choice = choice;
-}
-
-/**
- * Throws if `choice` has too many offset ranges. A change that merges all redriven and discarded ranges into one is
- * exempt from the owner's share, because that is how a user gets back under the share.
- */
-function checkCapacity(group: Group, choice: Choice): void {
-  const { context, owner, name } = group;
-  const more = rangesIn(choice) - rangesIn(group.choice);
-  const isShort =
-    choice.settled.length <= baseLimits.letterRangesMax &&
-    rangesIn(choice) <= 2 * baseLimits.letterRangesMax + 2;
-  const hasShare =
-    more <= 0 || choice.settled.length === 1 || context.letterRanges.admits(owner, more);
-  if (isShort && hasShare) return;
-  throw limitError(
-    "consumer_letters",
-    `the group "${name}" has too many separate ranges of redriven or discarded dead letters: redrive or discard the dead letters between them`,
-    { details: { retryable: "false" } },
-  );
-}
-
-/** Wraps `letters` so that only the dead letters in the `chosen` ranges are visible. Other offsets appear empty. */
-export function onlyChosen(letters: SourceRecords, chosen: Ranges): SourceRecords {
-  const nextAt = (offset: number): GroupRange =>
-    chosen[firstIndexWhere(chosen.length, (at) => (chosen[at] as GroupRange).to > offset)] ?? {
-      from: Math.max(letters.end, offset + 1),
-      to: Infinity,
+/** Cancels wanted jobs below the letter `end`. Returns the ranges of their letters. */
+export function cancelWanted(group: Group, end: number, budget: Budget): Ranges {
+  const { dead, wanted, rows } = group;
+  const cancelled: GroupRange[] = [];
+  for (const { from, to } of wanted.within(0, end, CANCELLED_ROWS_PER_STEP)) {
+    if (budget.steps <= 0 || !group.context.changes.hasCapacity) break;
+    const found = dead.rows.values(from, to, CANCELLED_ROWS_PER_STEP);
+    const last = found.at(-1) ?? NO_ROW;
+    const range = {
+      from,
+      to: found.length < CANCELLED_ROWS_PER_STEP ? to : rows.get(last, CONTENT) + 1,
     };
-  return {
-    lowest: letters.lowest,
-    end: letters.end,
-    recordAt: (offset, purpose) =>
-      offset < nextAt(offset).from ? { kind: "gone" } : letters.recordAt(offset, purpose),
-    keysAt: (offset, purpose) => {
-      const next = nextAt(offset);
-      if (offset < next.from) return gapRange(offset, next.from);
-      const range = letters.keysAt(offset, purpose);
-      return range && clipped(range, Math.max(range.from, next.from), Math.min(range.to, next.to));
-    },
-  };
+    for (const row of found) cancelRow(group, row);
+    removeSpan(dead, "wanted", range);
+    cancelled.push(range);
+    budget.steps -= 1 + found.length;
+    if (range.to < to) break;
+  }
+  return cancelled;
 }
 
-function clipped(range: KeyRange, from: number, to: number): KeyRange {
-  if (from === range.from && to === range.to) return range;
-  const partOf = (list: readonly number[]): number[] =>
-    list.slice(indexAt(range, from), indexAt(range, to));
-  const gapsBelow = (offset: number): number => range.gapsBelow(offset);
-  return { from, to, offsets: partOf(range.offsets), keys: partOf(range.keys), gapsBelow };
+/** Ends all that depends on the group's dead letters, because their topic was deleted. */
+export function forgetLetters(group: Group): void {
+  const { dead, rows, context } = group;
+  countSkipped(dead, dead.held.size + sizeOf(group.wanted.within()), 0);
+  dropLanes(dead);
+  for (const row of dead.rows.values()) {
+    if (rows.stateOf(row) === "dead") transitions.end(group, row, "discarded");
+    else transitions.end(group, row, "deleted");
+  }
+  for (const kind of ["settled", "wanted"] as const)
+    removeSpan(dead, kind, { from: 0, to: Infinity });
+  dead.lettersTopicId = 0;
+  context.changes.source(dead);
+  group.wake();
 }

@@ -1,7 +1,7 @@
 /** Applies a worker's result, or a lease expiry, to a lane. */
 import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
-import { finish, requeue } from "./lanes.ts";
+import { finish, holdHead, requeue } from "./lanes.ts";
 import { endLease, extendLease } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -11,6 +11,7 @@ import type { Group, Lane, LaneLease } from "./state.ts";
 import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
 import type { RetryPolicy } from "./values.ts";
+import { fail } from "./table/transitions.ts";
 
 export interface Verdict {
   /**
@@ -102,11 +103,19 @@ export function deferResult(group: Group, { lease: text, offset }: WorkResult): 
   endLease(lane);
   // A later result of this lease would otherwise finish the record without its outputs, even under the next leader.
   lane.endedSerial = lease.serial;
-  lane.notBeforeMs = 0;
   group.context.timers.delete(lane);
   group.context.changes.lane(lane);
   group.deferred.push(lane);
   return lane;
+}
+
+/** The rows of the jobs that a `done` result for `offset` would finish. Their ids are free for its outputs. */
+export function rowsFinishedBy(lane: Lane | undefined, offset: number): number[] {
+  if (lane === undefined || offset < lane.from) return [];
+  const { source, from, row } = lane;
+  if (lane.isHeld) return [row];
+  if (source.group.order === "partition") return source.rows.values(from, offset + 1);
+  return [from, ...(lane.laterBelow(offset + 1) ?? [])].flatMap((at) => source.rows.get(at) ?? []);
 }
 
 /** Restarts the timer of a lease at `fromMs`, unless the lease has ended or was abandoned. */
@@ -161,7 +170,9 @@ function applyLate(
   // The lease is no longer valid, so the response is normally `ENDED`, which tells the worker not to process the
   // lease's remaining records. A `done` result for the last record can be accepted instead, because no records remain.
   const isLast = isDone && offset + 1 === token.to;
-  if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
+  if (lane === undefined || offset < lane.from) {
+    return isLast && token.source.held.get(offset) === undefined ? ACCEPTED : ENDED;
+  }
   // Reject the result if the lease was ended explicitly, for example because a record failed. A result also finishes
   // all earlier records of its lease, so accepting the result would mark the failed record as done.
   if (token.serial <= lane.endedSerial || offset >= lane.leasedTo) return ENDED;
@@ -192,16 +203,15 @@ function giveBack(
   const hasRun = outcome !== "release" || delayMs !== undefined;
   if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
   if (outcome === "release") {
-    lane.notBeforeMs = delayMs === undefined ? 0 : wallMs + delayMs;
-    lane.wasPostponed = true;
+    if (delayMs !== undefined) holdHead(lane, "postponed", wallMs + delayMs);
     changes.reportOf(group).released += 1;
     return;
   }
   lane.failures += 1;
-  lane.error = shortened(lane, outputsError ?? error);
+  fail(lane, shortened(outputsError ?? error));
   changes.reportOf(group).failed += 1;
   if (outcome === "reject" || lane.failures >= policy.attempts) lane.isDoomed = true;
-  else lane.notBeforeMs = wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy));
+  else holdHead(lane, "retrying", wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy)));
 }
 
 /**
@@ -220,9 +230,13 @@ export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: Lan
     if (lane.expiries >= limits.expiriesBeforeProbe) lane.suspectTo = Math.max(lane.suspectTo, to);
     if (isProbe) lane.expiredProbes += 1;
     if (isProbe && lane.expiredProbes >= limits.expiredProbesMax) {
-      lane.error = `the lease expired ${lane.expiries} times: the handler blocks or ends its process`;
+      fail(
+        lane,
+        `the lease expired ${lane.expiries} times: the handler blocks or ends its process`,
+      );
       if (!grant.isEndless) lane.isDoomed = true;
-      else lane.notBeforeMs = wallMs + retryDelayMs(lane, lane.expiredProbes, DEFAULT_POLICY);
+      else
+        holdHead(lane, "retrying", wallMs + retryDelayMs(lane, lane.expiredProbes, DEFAULT_POLICY));
     }
   }
   changes.lane(lane);
@@ -231,16 +245,16 @@ export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: Lan
 
 /**
  * Records a failure for the lane's first record, which is too large for a response. The record still exists, so it is
- * never skipped: it becomes a dead letter, or blocks the lane if attempts are unlimited.
+ * never skipped: it becomes a dead letter, or blocks its key if attempts are unlimited.
  */
 export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   lane.failures += 1;
-  lane.error = shortened(lane, reason);
+  fail(lane, shortened(reason));
   lane.sinceMs ||= wallMs;
   if (policy.attempts === Infinity) {
-    lane.notBeforeMs = wallMs + baseLimits.backoffMsMax;
+    holdHead(lane, "retrying", wallMs + baseLimits.backoffMsMax);
     changes.reportOf(group).held = reason;
   } else {
     lane.isDoomed = true;
@@ -255,10 +269,7 @@ export function doom(lane: Lane, reason: string): void {
   endLease(lane);
   lane.endedSerial = context.serial - 1;
   lane.isDoomed = true;
-  lane.error = shortened(
-    lane,
-    lane.error === "" ? reason : `${reason}; before that: ${lane.error}`,
-  );
+  fail(lane, shortened(reason));
   context.changes.lane(lane);
   requeue(lane);
 }
@@ -272,24 +283,22 @@ function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number
   // Narrow the range instead of capping the result. Otherwise half of the retries would be due at the same time.
   const longestMs = Math.min(doubled + spreadMs, policy.delayMsMax);
   const drawnFor =
-    group.laneCount > limits.ownJitterLanesMax
+    group.heldCounts.retrying > limits.ownJitterJobsMax
       ? [partition, Math.floor(lane.from / limits.sharedJitterOffsets)]
-      : [lane.key, lane.from];
+      : [partition, lane.from];
   const chance = hashNumbers([group.epoch, ...drawnFor, failures]) / 2 ** 53;
   const delayMs = Math.round(shortestMs + chance * (longestMs - shortestMs));
   return Math.min(delayMs, baseLimits.laneDelayMsMax);
 }
 
 const encoder = new TextEncoder();
+const bytes = new Uint8Array(baseLimits.laneErrorBytesMax);
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
  * Truncates an error text at a character boundary. Returns a copy, because a substring would keep the whole original
  * string in memory.
  */
-function shortened(lane: Lane, text: string): string {
-  const { context, owner } = lane.source.group;
-  const hasMany = context.lanes.of(owner) > limits.longErrorLanesMax;
-  const bytes = new Uint8Array(hasMany ? limits.shortErrorBytesMax : baseLimits.laneErrorBytesMax);
+function shortened(text: string): string {
   return decoder.decode(bytes.subarray(0, encoder.encodeInto(text, bytes).written));
 }

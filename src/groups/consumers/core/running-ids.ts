@@ -199,7 +199,7 @@ function* leasedOffsets(lane: Lane, start: number): Generator<number, void> {
   if (lease === undefined) return;
   // The late result of an expired lease can finish all records while this lease's handler is still running.
   const from = Math.min(lane.from, lease.to - 1);
-  if (source.group.order === "partition") {
+  if (source.group.order === "partition" && !lane.isHeld) {
     for (let offset = Math.max(from, start); offset < lease.to; offset++) yield offset;
   } else {
     yield* [from, ...(lane.laterBelow(lease.to) ?? [])].filter((offset) => offset >= start);

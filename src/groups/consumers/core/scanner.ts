@@ -4,8 +4,8 @@
  * the stored state has each lane's record count, but not all its offsets.
  */
 import { firstIndexWhere } from "#base";
-import { countMarked, requeue, remember } from "./lanes.ts";
-import { markUnknown } from "./outcomes.ts";
+import { countSkipped, forgetRange, requeue, remember } from "./lanes.ts";
+
 import { indexAt } from "./records.ts";
 import type { Budget, KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
@@ -16,10 +16,11 @@ import type { Lane, Source } from "./state.ts";
  */
 export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boolean {
   const { source } = lane;
-  // If records that the lane has yet to find were deleted, mark their outcomes as unknown immediately. Waiting for
+  // If records that the lane has yet to find were deleted, forget their outcomes immediately. Waiting for
   // `dropMissing` at the end of the scan would be too late: the lane can advance past those records sooner, and job
   // lookups would then report them as successful.
-  if (lane.scanFrom < records.lowest) markUnknown(source.outcomes, records.lowest);
+  if (lane.scanFrom < records.lowest)
+    forgetRange(source, { from: lane.scanFrom, to: records.lowest });
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
   if (lane.scanFrom < source.cursor) {
@@ -39,33 +40,23 @@ export function furthestBehind({ behind }: Source): Lane | undefined {
   return furthest;
 }
 
-/** Scans for the offsets of all lanes that are behind, until it needs a read or a lane cannot hold more. */
-export function scanAll(source: Source, records: SourceRecords, budget: Budget): void {
-  const { behind, group } = source;
-  while (budget.steps > 0 && group.context.changes.hasCapacity) {
-    const lane = furthestBehind(source);
-    if (lane === undefined) return;
-    const { scanFrom } = lane;
-    budget.steps -= behind.size;
-    if (!scanFor(lane, records, budget)) return;
-    if (behind.has(lane) && lane.scanFrom === scanFrom) return;
-  }
-}
-
 /**
- * Marks the outcomes of deleted or erased records as unknown before the scan moves past them. Otherwise they would be
+ * Forgets the outcomes of deleted or erased records before the scan moves past them. Otherwise they would be
  * reported as successful. Scanning `range` can advance any lane in `Source.behind`, so all those lanes are checked.
  */
-function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowest: number): void {
-  for (const { scanFrom } of behind) if (scanFrom < lowest) markUnknown(outcomes, lowest);
+function markMissing(source: Source, range: KeyRange, lowest: number): void {
+  const { behind, cursor } = source;
+  for (const { scanFrom } of behind)
+    if (scanFrom < lowest) forgetRange(source, { from: scanFrom, to: lowest });
   const { from, to } = range;
+
   const missingBelow = (offset: number): number =>
     offset - from - indexAt(range, offset) - (range.gapsBelow(offset) - range.gapsBelow(from));
   const missing = missingBelow(to);
   if (missing === 0) return;
-  // Raise `unknownBelow` only to just past the last missing offset, so that later records keep a known outcome.
-  const end = from + firstIndexWhere(to - from, (count) => missingBelow(from + count) === missing);
-  markUnknown(outcomes, Math.min(end, cursor));
+  const endOf = (count: number): number =>
+    from + firstIndexWhere(to - from, (length) => missingBelow(from + length) >= count);
+  forgetRange(source, { from: endOf(1) - 1, to: Math.min(endOf(missing), cursor) });
 }
 
 function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: number): void {
@@ -105,7 +96,8 @@ function dropMissing(lane: Lane): void {
   const { source } = lane;
   const missing = lane.count - lane.known;
   // The scan has marked them. Marking up to the cursor would also hide the success of all the records after them.
-  countMarked(source, missing, lane.from);
+  countSkipped(source, missing, lane.from);
+  if (source.rows.size > 0) source.suspects.add({ from: 0, to: source.cursor });
   source.pending -= missing;
   source.behind.delete(lane);
   lane.count -= missing;

@@ -31,10 +31,12 @@ export function readToken(group: Group, text: string): Token | undefined {
   const source = group.sourceAt(sourceNumber - 1);
   if (source === undefined) return undefined;
   const token = { source, key, serial, from, to: from + length };
-  return signatureOf(token) === signature ? token : undefined;
+  if (signatureOf(token) !== signature) return undefined;
+  // A lease from before the migration to level 10 may name the lane of its letter's key.
+  return source === group.dead ? { ...token, key: -1 - from } : token;
 }
 
 function signatureOf({ source, key, serial, from, to }: Token): number {
-  const { group, partition, redriveTopicId } = source;
-  return hashNumbers([group.epoch, partition, redriveTopicId, key, serial, from, to, group.epoch]);
+  const { group, partition, lettersTopicId } = source;
+  return hashNumbers([group.epoch, partition, lettersTopicId, key, serial, from, to, group.epoch]);
 }

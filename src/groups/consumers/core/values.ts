@@ -1,8 +1,9 @@
 /** The persistent state of a group. The rest of its state follows from these values and from the records. */
 import type { ConsumerOrder, GroupRange } from "#base";
 import type { OffsetSet } from "./offset-set.ts";
+import type { Rows } from "./table/rows.ts";
 
-/** A pseudo partition number for the group's dead letters, which the group reads after a redrive. */
+/** A pseudo partition number for the group's dead letters, from which redriven jobs run. */
 export const DEAD_LETTERS = -1;
 
 export interface GroupValue {
@@ -17,33 +18,32 @@ export interface GroupValue {
   readonly epoch: number;
   /** Whether an operator has paused the group. */
   readonly isPaused?: boolean;
-  /**
-   * Present if an operator has redriven or discarded individual dead letters. If it is absent, all dead letters below
-   * `redriveTo` have been redriven, and no others.
-   */
-  readonly choice?: Choice | undefined;
-  /** The marks of the unfinished redrives, oldest first. */
-  readonly marks?: readonly RedriveMark[];
+  /** Whether the group's rows have the job ids of its topic. A topic has at most one such group. */
+  readonly ownsIds?: boolean;
+  /** Whether the group is that of a queue. It takes over the ids, and a deletion only retires it. */
+  readonly isQueue?: boolean;
+  /** Whether the group was deleted, but keeps its progress until a worker returns. Operators do not see it. */
+  readonly isRetired?: boolean;
+  /** No job that has lost its row was added with a call token after this time. */
+  readonly forgottenAddedMs?: number;
+  /** No delayed job that has lost its row was released after this entry. */
+  readonly forgottenIndex?: number;
 }
 
-/** The place of one redrive in the queue. See `redrive-marks.ts`. */
-export interface RedriveMark {
-  /** The offsets of the redriven letters. */
-  readonly letters: Ranges;
-  /** The end offset of each partition at the time of the redrive. */
-  readonly ends: readonly number[];
+/** The name of the group that keeps a topic's ids while it has no worker group. No client can use this name. */
+export const STANDBY = "";
+
+/** See `spans.ts`. A span stores the index of its kind. */
+export const SPAN_KINDS = ["cancelled", "forgotten", "settled", "wanted"] as const;
+export type SpanKind = (typeof SPAN_KINDS)[number];
+
+export interface SpanChange extends GroupRange {
+  readonly kind: SpanKind;
+  readonly isAdded: boolean;
 }
 
 /** Ranges in ascending order that are not empty, adjacent or overlapping. */
 export type Ranges = readonly GroupRange[];
-
-/** The dead letters that an operator has selected to redrive or discard, as offsets in the dead-letter topic. */
-export interface Choice {
-  /** The offsets that were redriven or discarded. No later redrive includes them. */
-  readonly settled: Ranges;
-  /** The offsets selected for the latest redrive. The cursor treats all other dead letters as gaps. */
-  readonly redriven: Ranges;
-}
 
 /** A worker's settings for retrying failed records. */
 export interface RetryPolicy {
@@ -55,34 +55,14 @@ export interface RetryPolicy {
 /** A partition that a group reads. */
 export interface SourceValue {
   readonly partition: number;
-  /** Every record below this offset is finished or belongs to a lane. */
+  /** Every record below this offset has ended, is held, or belongs to a lane. */
   readonly cursor: number;
   /** The number of records that were removed or erased before they were finished. */
   readonly skipped: number;
-  /**
-   * `redriveTopicId` is the id of the dead-letter topic, and `redriveTo` is the offset in that topic at which the
-   * latest redrive ends. Both are 0 unless `partition` is `DEAD_LETTERS`.
-   */
-  readonly redriveTopicId: number;
-  readonly redriveTo: number;
-}
-
-/**
- * Per-source bookkeeping from which the leader infers whether a finished record succeeded, so that it need not store an
- * outcome for each record. See `outcomes.ts`.
- */
-export interface Outcomes {
-  /** A finished record below this offset may have been skipped, so it cannot be assumed to have succeeded. */
-  unknownBelow: number;
-  /** All records that were dead-lettered during the current `generation` are below this offset. */
-  deadBelow: number;
-  /**
-   * Saved in each dead letter. It changes when the group is recreated or reset, so that dead letters from before that
-   * point are not mistaken for a record's current outcome.
-   */
-  readonly generation: number;
-  /** The offsets of the dead letters that an operator has discarded. Used only by the `DEAD_LETTERS` source. */
-  discarded: Ranges;
+  /** All records that have died are below this offset. */
+  readonly deadBelow: number;
+  /** For `DEAD_LETTERS`: the id of the topic that the offsets of letters refer to. Otherwise 0. */
+  readonly lettersTopicId: number;
 }
 
 /** A grant is the set of leases that one worker call receives. These fields apply to every lease in the grant. */
@@ -111,7 +91,8 @@ export interface LeaseValue {
 export interface LaneValue {
   /**
    * Identifies the lane within its source. With `order: "key"`, this is the hash of the record key. With
-   * `order: "partition"`, it is 0. A record that needs no ordering has its own lane, identified by `-1 - offset`.
+   * `order: "partition"`, it is 0. A held job, or a record that needs no ordering, has its own lane, with the key
+   * `-1 - offset`.
    */
   readonly key: number;
   /** The lane's records below this offset are finished. */
@@ -131,7 +112,7 @@ export interface LaneValue {
    * With `order: "key"`: the lane's records below this offset are cancelled, except for `from` and `leasedLater`. It is
    * set only if the group has no room for their ranges.
    */
-  readonly cancelledTo?: number;
+  readonly cancelledTo: number;
   /** The lane's records below this offset are suspected of crashing workers, and are leased alone. See `probes.ts`. */
   readonly suspectTo: number;
   /**
@@ -145,14 +126,6 @@ export interface LaneValue {
   readonly failures: number;
   readonly expiries: number;
   readonly expiredProbes: number;
-  /** The earliest time of the next attempt, in ms since 1970. */
-  readonly notBeforeMs: number;
-  /**
-   * Whether the latest result postponed the record rather than failing it. It is stored only if the record has also
-   * failed.
-   */
-  readonly wasPostponed?: boolean;
-  readonly error: string;
   /** Whether the record is waiting to be dead-lettered. */
   readonly isDoomed: boolean;
   readonly lease: LeaseValue | undefined;
@@ -160,9 +133,7 @@ export interface LaneValue {
 
 export interface StoredSource {
   value: SourceValue;
-  /** Absent if the source was last stored by release 0.6.0 or earlier, which did not track outcomes. */
-  readonly outcomes?: Outcomes;
-  cancelled?: OffsetSet;
+  readonly spans: Partial<Record<SpanKind, OffsetSet>>;
   readonly lanes: Map<number, LaneValue>;
 }
 
@@ -172,8 +143,14 @@ export interface StoredGroup {
   readonly sources: Map<number, StoredSource>;
 }
 
-/** The groups replayed from the state records, keyed by group id. */
-export type StoredGroups = Map<number, StoredGroup>;
+/** What replay has read from the state records. */
+export interface StoredState {
+  /** Keyed by group id. */
+  readonly groups: Map<number, StoredGroup>;
+  readonly rows: Rows;
+  /** Whether a migration has completed in these records. */
+  isMigrated: boolean;
+}
 
 /** Adjusts a lane's timestamp after a clock step. 0 means unset, and stays 0. */
 export function shifted(atMs: number, byMs: number): number {

@@ -10,7 +10,6 @@ import {
   readBatchHeader,
 } from "#base";
 import type { PlacedBatch, TopicState } from "#base";
-import { hasLetters } from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
@@ -45,7 +44,7 @@ function hasReached(group: Group, arrivals: Arrivals): boolean {
   for (const [partition, { from }] of arrivals) {
     if (group.partitions[partition]?.cursor !== from) return false;
   }
-  return !hasLetters(group);
+  return group.wanted.rangeCount === 0;
 }
 
 /** Returns all of the topic's records in the entry, or none. A part of them could let a job overtake a more urgent one. */

@@ -48,3 +48,13 @@ export function leaseLost(
   const error = new ProglogError("LEASE_LOST", `offset ${offset}: ${REASONS[why]}`, { details });
   return { lease, error };
 }
+
+/** Returns the result of `change`, or the `ProglogError` that it throws. */
+export function attempt<T>(change: () => T): T | ProglogError {
+  try {
+    return change();
+  } catch (caught) {
+    if (caught instanceof ProglogError) return caught;
+    throw caught;
+  }
+}

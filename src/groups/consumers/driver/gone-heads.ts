@@ -1,13 +1,14 @@
 /**
- * Frees the lanes whose first record was erased, deleted or compacted away. Otherwise a waiting lane would check its
- * record only at its next attempt, which can be hours away, and the later records of its key would wait too.
+ * Frees the lanes whose first record was erased, deleted or compacted away. Otherwise a lane that waits for
+ * room or for a probe would keep the later records of its key waiting. `core/lost-jobs.ts` does the same for rows.
  */
-import { forgetError, isOpen, isWaiting, skipHead } from "#groups/consumers/core";
+import { isOpen, isWaiting, skipHead } from "#groups/consumers/core";
 import type { Lane, Source, SourceRecords } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
-import { positionIn } from "./error-records.ts";
+import { positionIn } from "./held/record-position.ts";
 import * as consumerLimits from "../core/limits.ts";
+import type { GroupRange } from "#base";
 
 /** Whether the record at `offset` in the partition that `source` reads has been erased. */
 export function isErasedIn(topics: Topics, source: Source, offset: number): boolean {
@@ -35,10 +36,10 @@ export class GoneHeads {
   readonly #topics: Topics;
   readonly #seen = new Map<Source, Removals>();
   /**
-   * The lanes that `free` must check, each with the offset below which its records may have been removed. A leased lane
+   * The lanes that `free` must check, each with the range in which its records may have been removed. A leased lane
    * stays in the map until its lease ends, because its handler may still be running.
    */
-  readonly #suspects = new Map<Lane, number>();
+  readonly #suspects = new Map<Lane, GroupRange>();
 
   constructor(topics: Topics) {
     this.#topics = topics;
@@ -69,7 +70,7 @@ export class GoneHeads {
         // that no longer exists.
         const isRun = lease !== undefined && lease.to > from + 1;
         if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from)) {
-          this.#suspects.set(lane, lease?.to ?? from + 1);
+          this.#suspects.set(lane, { from, to: lease?.to ?? from + 1 });
         }
       }
     }
@@ -82,7 +83,7 @@ export class GoneHeads {
    */
   free(recordsOf: (source: Source) => SourceRecords): number {
     let steps = 0;
-    for (const [lane, to] of this.#suspects) {
+    for (const [lane, { from: leasedFrom, to }] of this.#suspects) {
       const { source, from } = lane;
       const { group } = source;
       if (steps >= consumerLimits.groupStepsPerTurn || !group.context.changes.hasCapacity) {
@@ -90,13 +91,16 @@ export class GoneHeads {
         break;
       }
       if (!isOpen(lane) || !lane.hasHead || from >= to) {
+        // The rows of leased records are left alone until their leases have ended.
+        if (source.rows.size > 0) source.suspects.add({ from: leasedFrom, to });
         this.#suspects.delete(lane);
         continue;
       }
       const isErased = isErasedIn(this.#topics, source, from);
-      if (isErased) forgetError(lane);
+
       if (lane.lease !== undefined) continue;
       steps += consumerLimits.stepsPerLease;
+      if (source.rows.size > 0) source.suspects.add({ from: leasedFrom, to });
       // Check the record only if the lane is waiting for a later attempt. If the lane can be leased now, the next poll
       // detects the missing record anyway.
       if (isWaiting(lane)) {

@@ -1,21 +1,37 @@
 import { deadTopicOf, type ProglogError } from "#base";
-import type { Clock, LeasedRecord } from "#base";
-import { DEAD_LETTERS, holeAt, onlyChosen, withoutCancelled } from "#groups/consumers/core";
+import type { Clock, GroupRange, LeasedRecord } from "#base";
+import { DEAD_LETTERS, holeAt, copyOf, withoutCancelled } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { Chunk } from "./chunk.ts";
-import { completed, originOfLetter } from "./dead-letter.ts";
+import { completed, originOfLetter } from "./dead-letters/dead-letter.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { PartitionRecords } from "./partition-records.ts";
 import type { RecordsOwner } from "./partition-records.ts";
 import type { RecordCache } from "./record-cache.ts";
+import { GONE } from "./chunk.ts";
+import {
+  decodeCopy,
+  type ErrorPointer,
+  type HeldRecords,
+  isStored,
+  textOf,
+} from "./held/held-records.ts";
 
 /** The uncommitted records of one topic, by partition. */
 export type Arrivals = ReadonlyMap<number, Chunk>;
+
+/** What all groups share. `onChange` is called when a group has been woken, or has set its timer. */
+interface Shared {
+  readonly cache: RecordCache;
+  readonly held: HeldRecords;
+  readonly deps: Dependencies;
+  readonly onChange: () => void;
+}
 
 /**
  * Reads records for one group, from its topic's partitions and from its dead-letter topic. It must not be used to read
@@ -29,10 +45,12 @@ export class GroupRecords implements RecordsOwner {
   readonly #onChange: () => void;
   readonly #partitions = new Map<number, PartitionRecords>();
   readonly #unsubscribes: (() => void)[] = [];
+  readonly #heldRecords: HeldRecords;
   #letters: PartitionRecords | undefined;
+  #held: PartitionRecords | undefined;
 
-  /** `onChange` is called when the group has been woken, or has set its timer. */
-  constructor(group: Group, cache: RecordCache, deps: Dependencies, onChange: () => void) {
+  constructor(group: Group, { cache, held, deps, onChange }: Shared) {
+    this.#heldRecords = held;
     this.cache = cache;
     this.clock = deps.clock;
     this.#group = group;
@@ -55,19 +73,24 @@ export class GroupRecords implements RecordsOwner {
 
   readonly of = (source: Source): SourceRecords => {
     if (source.partition !== DEAD_LETTERS) {
-      return withoutCancelled(this.#partition(source.partition), source);
+      const records = withoutCancelled(this.#partition(source.partition), source);
+      return source.held.next(0) < records.lowest ? this.#withCopies(records, source) : records;
     }
     const letters = this.#lettersOf(source);
-    const all: SourceRecords = {
+    return {
       lowest: letters.lowest,
-      end: source.redriveTo,
+      end: letters.end,
       keysAt: (offset, purpose) => letters.keysAt(offset, purpose),
       recordAt: (offset, purpose) => this.#letterAt(letters, offset, purpose),
     };
-    const { choice } = source.group;
-    const wanted = withoutCancelled(all, source);
-    return choice === undefined ? wanted : onlyChosen(wanted, choice.redriven);
   };
+
+  /** Returns the text of an error, or undefined while it is being read. */
+  errorOf(error: string | ErrorPointer): string | undefined {
+    if (typeof error === "string") return error;
+    const found = this.#heldAt(error.offset, "front");
+    return found && textOf(found, error.key);
+  }
 
   /**
    * Makes uncommitted records visible to this group while `use` runs. They never enter the shared cache, so nothing has
@@ -105,7 +128,7 @@ export class GroupRecords implements RecordsOwner {
     for (let attempt = 0; attempt < limits.fetchAttemptsMax; attempt++) {
       const found = this.of(source).recordAt(offset, "front");
       if (found !== undefined) return found;
-      const all = [this.#letters, ...this.#partitions.values()];
+      const all = [this.#letters, this.#held, ...this.#partitions.values()];
       await Promise.all(all.map(async (records) => records?.settled()));
     }
     throw this.cache.notKeptError();
@@ -113,17 +136,18 @@ export class GroupRecords implements RecordsOwner {
 
   /**
    * Reads the unfinished records of an existing lease again, for a retried poll. Records that no longer exist are
-   * omitted. `lostBelow` is the offset after the last such record, or 0 if there is none.
+   * omitted. `lost` has their offsets.
    */
   async fetchLeased({
     source,
     from,
     to,
     later,
-  }: Leased): Promise<{ records: LeasedRecord[]; lostBelow: number }> {
-    let lostBelow = 0;
+  }: Leased): Promise<{ records: LeasedRecord[]; lost: GroupRange[] }> {
+    const lost: GroupRange[] = [];
     const records: LeasedRecord[] = [];
     for (let offset = from, at = 0; offset < to; at++) {
+      const start = offset;
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
       // Stop at a record that is too large or unreadable. Results are cumulative, so a result for a later record would
@@ -137,9 +161,10 @@ export class GroupRecords implements RecordsOwner {
       // With partition ordering, a leased offset range can include gaps left by compaction or transactions. No records
       // were leased at those offsets, so do not report them as lost.
       const isGap = source.group.order === "partition" && hole?.isGap === true;
-      if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
+      if (found.kind === "gone" && !isGap)
+        lost.push({ from: start, to: Math.min(hole?.to ?? start + 1, to) });
     }
-    return { records, lostBelow };
+    return { records, lost };
   }
 
   onRead(afterMs: number): void {
@@ -158,6 +183,31 @@ export class GroupRecords implements RecordsOwner {
     this.#deps.observer.log("error", "consumer.read-failed", fields);
   }
 
+  /** Serves the held jobs whose records retention has deleted from their copies. */
+  #withCopies(records: SourceRecords, { held, group }: Source): SourceRecords {
+    const { lowest, end, isCompacted } = records;
+    const recordAt = (offset: number, purpose: Purpose): Found | undefined => {
+      const row = offset < lowest ? held.get(offset) : undefined;
+      if (row === undefined) return records.recordAt(offset, purpose);
+      const found = this.#heldAt(copyOf(group, row), purpose);
+      return found && decodeCopy(group, row, found);
+    };
+    return {
+      lowest,
+      end,
+      isCompacted,
+      keysAt: (offset, purpose) => records.keysAt(offset, purpose),
+      recordAt,
+    };
+  }
+
+  #heldAt(offset: number, purpose: Purpose): Found | undefined {
+    const { log } = this.#heldRecords;
+    if (log === undefined || !isStored(log, offset)) return GONE;
+    if (this.#held?.log !== log) this.#held = new PartitionRecords(log, this);
+    return this.#held.recordAt(offset, purpose);
+  }
+
   #partition(partition: number): PartitionRecords {
     let records = this.#partitions.get(partition);
     if (records === undefined) {
@@ -167,9 +217,9 @@ export class GroupRecords implements RecordsOwner {
     return records;
   }
 
-  #lettersOf({ redriveTopicId, group }: Source): PartitionRecords {
-    if (this.#letters?.log.topicId !== redriveTopicId) {
-      this.#letters = this.#open(deadTopicOf(group), redriveTopicId, 0);
+  #lettersOf({ lettersTopicId, group }: Source): PartitionRecords {
+    if (this.#letters?.log.topicId !== lettersTopicId) {
+      this.#letters = this.#open(deadTopicOf(group), lettersTopicId, 0);
     }
     return this.#letters;
   }

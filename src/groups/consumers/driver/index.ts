@@ -3,7 +3,7 @@
  *
  * `../core` decides which worker gets which record. This folder drives it: it reads the records, adds the clock, and
  * stores the state in the internal topic `__proglog_consumers`. It also handles admin commands, releases delayed
- * records (`delays/`), and tracks job ids (`job-ids/`).
+ * records (`delays/`), adds jobs with ids (`adding/`), and converts the state of earlier releases (`migration/`).
  *
  * Invariants:
  *
@@ -18,14 +18,13 @@
  *
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.
  */
-export type { Activity } from "./activity.ts";
+export type { Activity } from "./test-server/activity.ts";
 export { Consumers } from "./consumers.ts";
-export { originOfLetter } from "./dead-letter.ts";
+export { originOfLetter } from "./dead-letters/dead-letter.ts";
 export { decodeRelease, decodeTerms, keyOfPending } from "./delays/stored.ts";
-export { positionOfError, type RecordPosition } from "./error-records.ts";
+export { positionOfError, type RecordPosition } from "./held/record-position.ts";
 export type { JobCaller } from "./jobs/job-lookup.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";
 export { isDamage } from "./state-log.ts";
 export type { JobChanger } from "./jobs/job-changes.ts";
-export type { BlockedIds } from "./job-ids/id-holders.ts";

@@ -45,25 +45,18 @@ export interface KafkaGroups {
     of: { readonly topicId: number; readonly partition: number },
     offset: number,
   ): string | undefined;
-  /** The Kafka groups that have committed an offset in the partition. */
-  committedIn?(of: {
-    readonly topicId: number;
-    readonly partition: number;
-  }): readonly { readonly name: string; readonly offset: number; readonly hasMembers: boolean }[];
+  /** The offsets that Kafka groups have committed in the partition. */
+  committedIn?(of: { readonly topicId: number; readonly partition: number }): readonly number[];
 }
 
 export interface ConsumersOptions {
   readonly topics: Topics;
   /** Deletes the records below an offset in partition 0 of a topic. */
-  readonly deleteBefore: (offset: number, topic: string) => Promise<unknown>;
+  readonly deleteBefore: (offset: number, topic: string, partition?: number) => Promise<unknown>;
   /** Changes a dead-letter topic or an internal topic. Resolves when the change is committed. */
   readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
   /** Whether the ACL lets a subject produce to a topic. */
   readonly mayProduce: (subject: string, topic: string) => boolean;
-  /** Whether the ACL lets a subject see a group of a topic in the list of groups. The default denies that. */
-  readonly mayListGroup?:
-    | ((subject: string, topic: string, group: { name: string; isKafka: boolean }) => boolean)
-    | undefined;
   /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   /**

@@ -3,6 +3,7 @@ import type { Dispatcher } from "#groups/consumers/core";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import type { StateLog } from "./state-log.ts";
+import { dropChanges, rewrite } from "#groups/consumers/core";
 
 interface Rewrite {
   readonly steps: Generator<void, void>;
@@ -39,7 +40,7 @@ export class StateRewriter {
    */
   start(): Promise<boolean> {
     this.#running ??= {
-      steps: this.#core.rewrite(),
+      steps: rewrite(this.#core.context),
       from: undefined,
       isWritten: false,
       isDeleted: new Deferred(),
@@ -54,21 +55,34 @@ export class StateRewriter {
   step(): void {
     const running = this.#running;
     if (running === undefined) return;
+    if (running.from === undefined && this.#log.isMigrating) {
+      dropChanges(this.#core.context);
+      this.#core.context.changes.marks = ["restart"];
+    }
     running.from ??= this.#log.next;
+    // The errors of migrated jobs come first, because the migration is complete with the last step.
+    if (this.#log.isMigrating && this.#core.context.table.errors.size > 0) return;
     running.isWritten = running.steps.next().done === true;
+    if (running.isWritten && this.#log.isMigrating)
+      (this.#core.context.changes.marks ??= []).push("migrated");
   }
 
   afterCommit(): void {
     const running = this.#running;
     if (running?.isWritten === true && running.from !== undefined) {
       this.#running = undefined;
+      this.#log.isMigrating = false;
       this.#log.growth.reset();
       const deleted = this.#deps.deleteBefore(running.from, CONSUMERS_TOPIC);
       running.isDeleted.resolve(deleted.then(() => true).catch(() => false));
     }
     const { groupShares, partitionShares, context } = this.#core;
     const values = groupShares.total + partitionShares.total + context.lanes.total;
-    if (this.#log.growth.isRewriteDue(values * limits.storedValueBytes)) detach(this.start());
+    const bytes =
+      values * limits.storedValueBytes +
+      context.table.rows.size * limits.storedRowBytes +
+      context.spans.total * limits.storedSpanBytes;
+    if (this.#log.growth.isRewriteDue(bytes)) detach(this.start());
   }
 
   close(): void {

@@ -34,3 +34,10 @@ export async function cursorsOf(
     return offset;
   });
 }
+
+export function lowestOffsetsOf(
+  topics: Topics,
+  { name: topic, id: topicId }: Pick<TopicState, "name" | "id">,
+): number[] {
+  return partitionsFrom(topics, { topic, topicId }, 0).map(({ lowestOffset }) => lowestOffset);
+}

@@ -5,13 +5,13 @@
  * Sizes are not stored, and are looked up only when a backlog needs them, so other topics pay nothing.
  */
 import { detach, ProglogError } from "#base";
-import { wantedBelow } from "#groups/consumers/core";
+import { without } from "#groups/consumers/core";
 import type { Found, Source } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
 import { logOf } from "./gone-heads.ts";
-import { readChunk } from "./jobs/read-chunk.ts";
+import { readChunk } from "./read-chunk.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import type { RecordCache } from "./record-cache.ts";
@@ -116,12 +116,17 @@ export class UnfinishedSizes {
  */
 function unfinishedOffsets(source: Source, to: number, countMax: number): number[] | undefined {
   const offsets: number[] = [];
-  for (const range of wantedBelow(source, to)) {
+  for (const range of without(
+    [{ from: source.cursor, to }],
+    source.cancelled.within(source.cursor, to, countMax),
+  )) {
     if (offsets.length + range.to - range.from > countMax) return undefined;
     for (let offset = range.from; offset < range.to; offset++) offsets.push(offset);
   }
+  source.held.visit(0, (offset) => offsets.push(offset) < countMax);
   const perLane = Math.floor(countMax / source.lanes.size);
-  for (const { hasHead, from, later, count } of source.lanes.values()) {
+  for (const { hasHead, from, later, count, isHeld } of source.lanes.values()) {
+    if (isHeld) continue;
     if (source.group.order === "partition" && count > 1) return undefined;
     if (offsets.length + perLane >= 2 * countMax && offsets.length > 0) break;
     if (hasHead) offsets.push(from);

@@ -1,6 +1,6 @@
 /**
  * Holds the results whose outputs do not fit yet, because a disk is nearly full or a topic's backlog is too large. A
- * result also waits here while the `jobId` of an output has no room (`IdsFull`) or is `Undecided`.
+ * result also waits here while the `jobId` of an output has no room (`IdsFull`) .
  *
  * The lease of such a result ends without using an attempt, and its lane is not leased again (`Group.deferred`). The
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
@@ -8,12 +8,12 @@
  */
 import { NO_ROOM, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
-import { finish, requeue } from "#groups/consumers/core";
+import { finish, requeue, rowsFinishedBy } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
 import type { Attachment, Attachments } from "./attachments.ts";
-import { Undecided } from "./job-ids/job-plans.ts";
+
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as consumerLimits from "../core/limits.ts";
@@ -39,7 +39,10 @@ interface WaitingGroup {
   error: ProglogError;
 }
 
-export type PlaceOutputs = (outputs: readonly WorkOutput[]) => Attachment[] | ProglogError;
+export type PlaceOutputs = (
+  outputs: readonly WorkOutput[],
+  ending: readonly number[],
+) => Attachment[] | ProglogError;
 
 /** An output's topic has no room for another `jobId` until some of its jobs end. */
 export class IdsFull extends ProglogError {
@@ -91,14 +94,14 @@ export class WaitingResults {
 
   /** Returns the reason why the outputs of a source's record cannot be appended now. */
   rejection(
-    { group, outcomes }: Source,
+    { group, deadBelow }: Source,
     { offset, targets }: Pick<WaitingResult, "offset" | "targets">,
     room: Room,
   ): ProglogError | undefined {
     if (targets.length === 0) return undefined;
     // Outputs may use the disk reserve only if finishing their record lets retention free space.
     const freesSpace = waitsForWorkers(this.#topics.withId(group.topicId)?.settings);
-    const use = offset < outcomes.deadBelow ? "unblocking" : "outputs";
+    const use = offset < deadBelow ? "unblocking" : "outputs";
     const full = room.diskRejection(freesSpace ? use : "records");
     if (full !== undefined) return full;
     for (const topic of targets) {
@@ -206,13 +209,13 @@ export class WaitingResults {
           continue lanes;
         }
         if (nowMs < rerunAtMs || outputs?.some(lacksId) === true) continue lanes;
-        const placed = outputs && place(outputs);
+        const placed = outputs && place(outputs, rowsFinishedBy(lane, offset));
         if (placed instanceof IdsFull) {
           fullTopics.add(placed.topic);
           waiting.error = placed;
           continue lanes;
         }
-        if (placed instanceof Undecided) continue lanes;
+
         // If the outputs have become invalid, the record runs again, and its worker gets the error.
         if (placed === undefined || placed instanceof ProglogError) break;
         if (
@@ -224,8 +227,8 @@ export class WaitingResults {
           return steps;
         }
         steps += consumerLimits.stepsPerLease * (1 + placed.length);
-        entry.add(placed);
         finish(lane, offset + 1, "done");
+        entry.add(placed);
         results.shift();
         this.#count(group, waiting, -next.bytes);
         if (!lane.hasHead) break;

@@ -93,16 +93,13 @@ export class GroupService {
     return undefined;
   }
 
-  /** The groups that `behind` considers, with their committed offsets in the partition. */
-  committedIn(of: {
-    readonly topicId: number;
-    readonly partition: number;
-  }): { name: string; offset: number; hasMembers: boolean }[] {
+  /** The offsets that groups have committed in the partition. */
+  committedIn(of: { readonly topicId: number; readonly partition: number }): number[] {
     const table = this.#running?.table;
     if (table === undefined) return [];
     return [...table.groupIdsIn(of.topicId)].flatMap((name) => {
       const offset = table.offset(name, of)?.offset ?? -1;
-      return offset < 0 ? [] : { name, offset, hasMembers: table.hasMembers(name) };
+      return offset < 0 ? [] : offset;
     });
   }
 

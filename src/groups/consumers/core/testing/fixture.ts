@@ -2,16 +2,16 @@
 import assert from "node:assert/strict";
 import { JOB_ID_HEADER } from "#base";
 import type { ConsumerOrder, WorkOutcome } from "#base";
-import { replay } from "../codec.ts";
+import { emptyState, replay } from "../codec.ts";
 import { Dispatcher } from "../dispatcher.ts";
-import type { StateEntry } from "../dispatcher.ts";
+import { type StateEntry, takeEntry } from "../entries.ts";
 import { Offer } from "../choose-leases.ts";
 import type { Offered, Poll } from "../choose-leases.ts";
 import type { Found, KeyRange, SourceRecords } from "../records.ts";
 import { applyResult } from "../results.ts";
 import type { Verdict } from "../results.ts";
 import type { Group, LaneLimits, Source } from "../state.ts";
-import type { StoredGroups } from "../values.ts";
+import type { StoredState } from "../values.ts";
 
 export const POLL: Poll = {
   worker: "w",
@@ -83,8 +83,7 @@ export class Fixture {
   nowMs = 1_000;
   /** If set, the wall clock is manual, and shows this time. */
   manualMs: number | undefined;
-  /** If set, the topic has priorities, and this has the original partition of each dead letter. */
-  origins: number[] | undefined;
+  hasPriorities = false;
   laneLimits: LaneLimits | undefined;
 
   constructor(order: ConsumerOrder, partitionCount = 1) {
@@ -114,17 +113,15 @@ export class Fixture {
 
   commit(): StateEntry {
     const { bytes } = this.core.context.changes;
-    const entry = this.core.takeEntry();
-    const records = [entry.record, ...entry.errors.map(({ record }) => record)];
-    const length = records.reduce((sum, record) => sum + record.length, 0);
-    assert.ok(length <= 1 + bytes, "the estimate of an entry is an upper bound");
-    this.log.push(...records);
+    const entry = takeEntry(this.core.context);
+    assert.ok(entry.record.length <= 1 + bytes, "the estimate of an entry is an upper bound");
+    this.log.push(entry.complete?.() ?? entry.record);
     this.begin();
     return entry;
   }
 
-  stored(): StoredGroups {
-    const stored: StoredGroups = new Map();
+  stored(): StoredState {
+    const stored: StoredState = emptyState();
     for (const [offset, record] of this.log.entries()) {
       if (offset >= this.lowest) replay(stored, record, offset);
     }
@@ -133,9 +130,9 @@ export class Fixture {
 
   /** Simulates a leader change: discards uncommitted changes, and restores the group from its stored state. */
   failOver(): void {
-    this.core = new Dispatcher(this.laneLimits);
+    this.core = new Dispatcher(this.laneLimits, undefined, this.stored());
     this.begin();
-    Array.from(this.core.restore(this.stored()));
+    Array.from(this.core.restore());
   }
 
   pass(ms: number): void {
@@ -145,12 +142,7 @@ export class Fixture {
   }
 
   offer(poll: Partial<Poll> = {}): Offered[] {
-    const { origins } = this;
-    const offer = new Offer(
-      this.group,
-      this.recordsOf,
-      origins && (({ offset }) => origins[offset]),
-    );
+    const offer = new Offer(this.group, this.recordsOf, this.hasPriorities);
     return offer.take({ ...POLL, ...poll });
   }
 

@@ -3,7 +3,7 @@ import { ProglogError, throwIfAborted } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
 import type { Attachment } from "../attachments.ts";
-import { planFollow } from "../job-ids/job-plans.ts";
+import { following } from "../adding/claims.ts";
 import * as limits from "../limits.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
 import type { Delays } from "./delays.ts";
@@ -38,7 +38,6 @@ export async function cancelDelayed(
       return terms === undefined || terms.cron !== undefined ? [] : [{ position, terms }];
     });
     for (let at = 0; at < doomed.length; at += limits.cancelledPerEntryMax) {
-      await topic.rows?.loaded(signal);
       throwIfAborted(signal);
       const some = doomed.slice(at, at + limits.cancelledPerEntryMax);
       const unsure = await cancelSome(delays, topic, some, caller, onCommit);
@@ -78,7 +77,9 @@ async function cancelSome(
       }
       if (!isPending) continue;
       const { key } = position;
-      attachments.push(...planFollow(topic, key, terms, topic.records.tombstone(key)));
+      attachments.push(
+        following(delays.groups, topic, { key, terms }, topic.records.tombstone(key)),
+      );
       count += 1;
     }
     return attachments;

@@ -1,14 +1,11 @@
-import { Deque, detach, JOB_ROWS_PARTITION, ownerOfDelayed, ProglogError } from "#base";
+import { Deque, detach, ownerOfDelayed, ProglogError } from "#base";
 import type { Shares, Room, Semaphore, TopicState } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { failureOf, findPartition } from "#server/service";
 import * as limits from "../limits.ts";
-import { roomIn } from "../options.ts";
+import { type Dependencies, roomIn } from "../options.ts";
 import { loadCron } from "./cron.ts";
-import { type EndingsHost, JobEndings } from "../job-ids/job-endings.ts";
-import type { JobRoom } from "../job-ids/job-room.ts";
-import { JobRows } from "../job-ids/job-rows.ts";
 import { FIRST, Listing, type ReadAheads } from "./listing.ts";
 import { mayNeedRepair, repairOf } from "./occurrences.ts";
 import { PendingLog } from "./pending-log.ts";
@@ -16,8 +13,8 @@ import { decodePending } from "./stored.ts";
 import type { Pending } from "./stored.ts";
 
 /** The resources shared by all delayed topics on the leader. */
-export interface DelayHost extends EndingsHost {
-  readonly jobRoom: JobRoom;
+export interface DelayHost {
+  readonly deps: Dependencies;
   readonly reads: Semaphore;
   /** Limits how many topics can have their due records loaded in memory at the same time. */
   readonly fetches: Semaphore;
@@ -34,7 +31,7 @@ export interface DelayHost extends EndingsHost {
   repair(topic: DelayedTopic, key: Uint8Array): Promise<unknown>;
 }
 
-type Task = PendingLog | JobRows | "fetch" | "review";
+type Task = PendingLog | "fetch" | "review";
 
 /** A due delayed record that was read from the log. `pending` is undefined if it was erased or compacted away. */
 export interface Fetched {
@@ -60,7 +57,7 @@ export class DelayedTopic {
   readonly #closing = new AbortController();
   readonly #logs: readonly PendingLog[];
   readonly #running = new Set<Task>();
-  #rows: JobRows | undefined;
+
   #hasSlot = false;
   #fetchCountMax: number = limits.fetchedRecordsFirst;
   #cancelTimer: (() => void) | undefined;
@@ -90,11 +87,6 @@ export class DelayedTopic {
     this.listing = new Listing(this.records, host.readAheads);
   }
 
-  /** Undefined until the internal topic has a partition for job rows. */
-  get rows(): JobRows | undefined {
-    return (this.#rows ??= this.#openRows());
-  }
-
   get exists(): boolean {
     const { topics } = this.host.deps;
     const ids = [this.source.id, this.records.reader.topicId];
@@ -118,12 +110,9 @@ export class DelayedTopic {
     if (this.records.windows.dropIdle()) this.records.account();
     if (deps.clock.monotonic() < (this.#failure?.retryAtMs ?? 0)) return;
     for (const log of this.#logs) if (log.needsLoad) this.#start(log, () => log.load());
-    const { rows } = this;
-    if (rows?.isLoaded === false && this.records.isOpen) this.#start(rows, () => rows.load());
     if (this.#isReviewDue()) this.#start("review", () => this.#review());
     const { first } = this.records.table;
-    // A release writes a job row.
-    if (rows?.isLoaded === false) return;
+
     if (isFetching || first === undefined || !this.#isCommitted(first.offset)) return;
     const waitMs = Math.ceil(first.atMs - deps.clock.now());
     if (waitMs <= 0 && !this.hasRoomIn(roomIn(deps.topics))) {
@@ -150,7 +139,7 @@ export class DelayedTopic {
       log.notify(error);
       log.account(0);
     }
-    if (this.#rows !== undefined) this.host.jobRoom.leave(this.#rows);
+
     this.fetched = new Deque();
     this.advance();
   }
@@ -160,30 +149,6 @@ export class DelayedTopic {
     observer.count("delay_failures_total", 1);
     if (reason === this.#failure?.message) return;
     observer.log("error", "delay.failed", { topic: this.source.name, code, reason });
-  }
-
-  #openRows(): JobRows | undefined {
-    const { host, records, owner } = this;
-    const { deps, reads, jobRoom } = host;
-    const reader = deps.topics.partition({
-      topic: records.reader.topic,
-      partition: JOB_ROWS_PARTITION,
-    });
-    if (reader === undefined || !this.exists) return undefined;
-    const { signal } = this.#closing;
-    signal.addEventListener(
-      "abort",
-      reader.onCommit(() => records.notify()),
-    );
-    const endings = new JobEndings(host, this.source.name, records);
-    const onResize = (count: number, ids: number): void => jobRoom.count(this, count, ids);
-    const hasRoom = (): boolean => jobRoom.admitsRebuilt(this, rows);
-    const room = { rowsMax: jobRoom.rowsMax, hasRoom, onResize };
-    const storage = { deps, reader, reads, owner, signal, records };
-    const source = { topic: this.source, exists: () => this.exists, endings };
-    const rows: JobRows = new JobRows({ ...storage, ...room, ...source, host });
-    jobRoom.enter(rows, this);
-    return rows;
   }
 
   #isCommitted(offset: number): boolean {
@@ -235,7 +200,7 @@ export class DelayedTopic {
     if (schedules.some(({ terms }) => terms.previous !== undefined)) {
       await deps.kafkaGroups.loaded();
     }
-    if (this.#rows?.isLoaded === false) await this.#rows.loaded();
+
     if (!this.exists) return;
     for (const position of due) {
       this.fetched.push({ position, pending: found.get(position.offset) });

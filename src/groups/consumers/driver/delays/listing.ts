@@ -1,12 +1,17 @@
 /** Lists a topic's pending records in pages, ordered by due time. */
 import { recordBytes, rejected, Semaphore } from "#base";
-import type { DelayedRecord, DelayedRecords, ListPendingRequest, PendingPage } from "#base";
-import type { RecordCursor } from "#base";
+import type {
+  DelayedRecord,
+  DelayedRecords,
+  ListPendingRequest,
+  PendingPage,
+  RecordCursor,
+} from "#base";
 import { isBefore, NEVER } from "#groups/consumers/core";
 import type { Due, Position, Timetable } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../../base/limits.ts";
-import { jobIdOf } from "../job-ids/tickets.ts";
+import { jobIdOf } from "../adding/tickets.ts";
 import * as limits from "../limits.ts";
 import { previewOf } from "../preview.ts";
 import type { PendingLog } from "./pending-log.ts";

@@ -4,7 +4,7 @@
  * were computed while the clock was wrong.
  */
 import { hashBytes, ProglogError } from "#base";
-import { hasFinished, NO_KEY } from "#groups/consumers/core";
+import { hasFinished, isHeld, NO_KEY, offsetOf } from "#groups/consumers/core";
 import type { Dispatcher } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -41,22 +41,26 @@ export function bounded(topic: Topic, previous: Previous): Required<Previous> {
 
 /**
  * Returns the name of a consumer group that has not finished the schedule's previous record, or undefined if all groups
- * have. A record that retention has deleted counts as finished.
+ * have. A record that retention has deleted counts as finished, unless its job is held.
  */
 export function groupBehind(
-  { deps, groups }: { readonly deps: Dependencies; readonly groups: Dispatcher },
+  { deps, groups }: { readonly deps: Dependencies; readonly groups: { readonly core: Dispatcher } },
   topic: Topic,
   previous: Required<Previous>,
 ): string | undefined {
   const { id: topicId, name } = topic.source;
   const { partition, to, keyHash } = previous;
-  if (to <= readerOf(topic, partition).lowestOffset) return undefined;
-  for (const group of groups.reading(name)) {
-    if (group.topicId === topicId && !hasFinished(group.partitions[partition], previous, keyHash)) {
-      return group.name;
-    }
+  const isDeleted = to <= readerOf(topic, partition).lowestOffset;
+  for (const group of groups.core.reading(name)) {
+    if (group.topicId !== topicId) continue;
+    const source = group.partitions[partition];
+    if (!isDeleted && !hasFinished(source, previous, keyHash)) return group.name;
+    const isOpen = (row: number): boolean =>
+      isHeld(group.rows.stateOf(row)) ||
+      (group.rows.stateOf(row) === "dead" && group.wanted.has(offsetOf(group, row)));
+    if (source?.rows.values(previous.from, to).some(isOpen) === true) return group.name;
   }
-  return deps.kafkaGroups.behind({ topicId, partition }, to);
+  return isDeleted ? undefined : deps.kafkaGroups.behind({ topicId, partition }, to);
 }
 
 /** A cheap check for whether a schedule may need `repairOf`, which is slow because it evaluates the cron expression. */

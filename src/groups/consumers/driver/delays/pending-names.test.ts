@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JOB_ID_HEADER } from "#base";
-import { References } from "../job-ids/references.ts";
+import { References } from "../adding/references.ts";
 import { later, released, send, SMALL } from "../testing/delays.ts";
 import { CALLER } from "../testing/jobs.ts";
 import { bytes, KEY, textOf, withRig } from "../testing/rig.ts";

@@ -1,12 +1,15 @@
 /** Finds the pending record that a call names by its id, or by the `jobId` or the receipt of its job. */
 import type { PendingName } from "#base";
 import type { WorkCaller } from "#server/service";
-import type { References } from "../job-ids/references.ts";
-import { decodeDelayReceipt, pendingIdOf } from "../job-ids/tickets.ts";
-import type { JobName } from "../job-ids/tickets.ts";
+import type { References } from "../adding/references.ts";
+import { decodeDelayReceipt, pendingIdOf } from "../adding/tickets.ts";
+import type { JobName } from "../adding/tickets.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
 import type { OffsetHint } from "./lookups.ts";
 import { keyOf } from "./stored.ts";
+import { field, NO_ROW, rowNamed } from "#groups/consumers/core";
+import type { ActiveGroups } from "../active-groups.ts";
+import { delayedRowOf } from "../adding/claims.ts";
 
 export interface PendingTarget {
   readonly topic: DelayedTopic;
@@ -18,6 +21,7 @@ export interface PendingTarget {
 
 /** Resolves with undefined if the `jobId` does not mean a delayed job. */
 export async function targetOf(
+  groups: ActiveGroups,
   topic: DelayedTopic,
   references: References,
   { id, jobId, receipt }: PendingName,
@@ -26,40 +30,38 @@ export async function targetOf(
   if (jobId !== undefined) {
     await topic.host.deps.topics.readBarrier(caller.signal);
     const job = await references.resolve(topic.source.name, { jobId }, caller);
-    return job.kind === "pending" ? targetOfReceipt(topic, job.receipt, caller) : undefined;
+    return job.kind === "pending" ? targetOfReceipt(groups, topic, job.receipt) : undefined;
   }
   return receipt === undefined
     ? { topic, key: keyOf(id) }
-    : targetOfReceipt(topic, receipt, caller);
+    : targetOfReceipt(groups, topic, receipt);
 }
 
-async function targetOfReceipt(
+function targetOfReceipt(
+  groups: ActiveGroups,
   topic: DelayedTopic,
   receipt: string,
-  { signal }: WorkCaller,
-): Promise<PendingTarget> {
+): PendingTarget {
   const only = decodeDelayReceipt(receipt);
-  await topic.rows?.loaded(signal);
-  if (topic.rows?.named(only)?.holdsId !== true) return { topic, key: only.key, only };
+  const owner = groups.core.ownerOf(topic.source.id);
+  const named = owner === undefined ? NO_ROW : rowNamed(owner, only);
+  if (named === NO_ROW || !groups.core.context.table.rows.has(named, field.HAS_ID))
+    return { topic, key: only.key, only };
   const hint = (): number | undefined => {
-    const row = topic.rows?.named(only);
-    return row?.stage === "delayed" ? row.offset : undefined;
+    const row = delayedRowOf(groups, topic.source, only);
+    return row === NO_ROW ? undefined : groups.core.context.table.rows.get(row, field.OFFSET);
   };
   return { topic, key: keyOf(pendingIdOf(only)), only, hint };
-}
-
-/** Whether the `jobId` of a delayed job has the hash `key`. False until the topic's rows are loaded. */
-export function isDelayedJobId({ rows }: DelayedTopic, key: Uint8Array): boolean {
-  if (rows?.isLoaded !== true) return false;
-  const row = rows.get(key);
-  return row?.stage === "delayed" && !rows.endings.isGone(row);
 }
 
 /**
  * Whether an id with the hash `key` is a delayed job's `jobId`, and no pending record in memory has it as its own id.
  * A caller that passes it as `id` has then most likely confused the two.
  */
-export function isOnlyJobId(topic: DelayedTopic, key: Uint8Array): boolean {
+export function isOnlyJobId(groups: ActiveGroups, topic: DelayedTopic, key: Uint8Array): boolean {
   const { table, schedules } = topic.records;
-  return isDelayedJobId(topic, key) && (table.get(key) ?? schedules.get(key)) === undefined;
+  return (
+    delayedRowOf(groups, topic.source, { key }) !== NO_ROW &&
+    (table.get(key) ?? schedules.get(key)) === undefined
+  );
 }

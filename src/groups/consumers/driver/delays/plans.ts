@@ -11,7 +11,6 @@ import {
   withTraceLink,
 } from "#base";
 import type { RecordInput, ScheduleChange } from "#base";
-import type { Dispatcher } from "#groups/consumers/core";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
 import type { Attachment, Placement } from "../attachments.ts";
 import * as baseLimits from "../../../../base/limits.ts";
@@ -19,32 +18,41 @@ import * as limits from "../limits.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { loadCron, occurrenceAfter } from "./cron.ts";
 import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
-import {
-  Claim,
-  loadedRowsOf,
-  locatedAt,
-  pendingIdOfJob,
-  planFollow,
-  planFreedId,
-  withJobId,
-} from "../job-ids/job-plans.ts";
-import type { Draft, PlannedResult } from "../job-ids/job-plans.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
 import { isOnlyJobId } from "./pending-names.ts";
 import { encodeMarker, encodePending, encodeRelease, keyOf } from "./stored.ts";
 import type { Located, Pending, Release, Terms } from "./stored.ts";
-import { pendingIdOf, randomTicket, receiptWithOrigin } from "../job-ids/tickets.ts";
+import { pendingIdOf, receiptWithOrigin } from "../adding/tickets.ts";
+import type { ActiveGroups } from "../active-groups.ts";
+import {
+  Claim,
+  type Draft,
+  following,
+  freeingId,
+  locatedAt,
+  pendingIdOfJob,
+  type PlannedResult,
+  type Topic,
+  withJobId,
+} from "../adding/claims.ts";
+import { transitions } from "#groups/consumers/core";
 
 /** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
 const LONGEST_MARKER = new Uint8Array(288);
 
 export interface PlanContext {
   readonly deps: Dependencies;
-  readonly groups: Dispatcher;
+  readonly groups: ActiveGroups;
   /** A counter that assigns partitions round robin to records without a key. */
   readonly keylessSerial: number;
   newId(): string;
+}
+
+/** The topic of a call. `delayed` is needed unless all changes are immediate. */
+export interface Target {
+  readonly source: Topic;
+  readonly delayed: DelayedTopic | undefined;
 }
 
 export interface Plan {
@@ -69,36 +77,39 @@ interface DirectCall {
  */
 export function planChanges(
   context: PlanContext,
-  topic: DelayedTopic,
+  target: Target,
   changes: readonly ScheduleChange[],
+  draft: Draft,
   call?: DirectCall,
-  draft: Draft = new Map(),
 ): Plan {
-  const { markers, host } = topic;
+  const { groups } = context;
+  const topic = target.delayed as DelayedTopic;
   const nowMs = Math.ceil(context.deps.clock.now());
   const attachments: Attachment[] = [];
   const firsts = new Map<string, PlannedResult>();
-  let newIds = 0;
+
   const planUnlessHeld = (change: ScheduleChange, claim: Claim | undefined): PlannedResult => {
-    const holder = claim?.holder(call?.subject);
+    const holder = claim?.holder();
     if (holder !== undefined) return holder;
     if (call?.firstAttemptMs !== undefined) claim?.checkRetry(call.firstAttemptMs);
-    if (claim !== undefined) newIds += 1;
-    if (change.id !== undefined) attachments.push(...planFreedId(topic, change.id, draft));
-    return planChange(context, topic, change, nowMs, attachments, { call, claim });
+
+    return planChange(context, target, change, nowMs, attachments, { call, claim, draft });
   };
   const results = changes.map((change): PlannedResult => {
     const { id, jobId, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    if (change.cancel === true) return planCancel(topic, change, nowMs, draft, attachments);
+    if (change.cancel === true)
+      return planCancel(groups, target.delayed, change, nowMs, draft, attachments);
     const claim =
-      jobId === undefined ? undefined : new Claim(topic, draft, jobId, change.callToken);
+      jobId === undefined
+        ? undefined
+        : new Claim(groups, target.source, draft, jobId, change.callToken);
     const repeated = claim?.repeated();
     if (repeated !== undefined) return repeated;
     if (dedupeId === undefined) return planUnlessHeld(change, claim);
     const first = firsts.get(dedupeId);
     if (first !== undefined) return { ...first, id: id ?? first.id, duplicate: true };
     const key = keyOf(dedupeId);
-    const marker = markers.table.get(key);
+    const marker = topic.markers.table.get(key);
     if (marker !== undefined && nowMs < marker.atMs + uncertaintyMs(context.deps.clock)) {
       return { id: id ?? "", atMs: nowMs, duplicate: true, markerOffset: marker.offset };
     }
@@ -111,8 +122,8 @@ export function planChanges(
     );
     return result;
   });
-  if (newIds > 0) host.jobRoom.check(topic, loadedRowsOf(topic), draft.size);
-  if (firsts.size > 0 && !host.markerShares.admits(topic.owner, firsts.size)) {
+
+  if (firsts.size > 0 && !topic.host.markerShares.admits(topic.owner, firsts.size)) {
     throw tooManyMarkers(topic, call?.subject);
   }
   const bytes = entryBytesOf(attachments);
@@ -123,17 +134,19 @@ export function planChanges(
 
 /** Removes a pending record without reading it, so the result does not say whether there was one. */
 function planCancel(
-  topic: DelayedTopic,
+  groups: ActiveGroups,
+  topic: DelayedTopic | undefined,
   { id: givenId, jobId = "" }: ScheduleChange,
   atMs: number,
   draft: Draft,
   into: Attachment[],
 ): PlannedResult {
-  const id = givenId ?? pendingIdOfJob(topic, jobId, draft);
+  if (topic === undefined) return { id: givenId ?? "", atMs, duplicate: false };
+  const id = givenId ?? pendingIdOfJob(groups, topic.source, jobId, draft);
   if (id === undefined) return { id: "", atMs, duplicate: false };
   const key = keyOf(id);
-  into.push(...planFreedId(topic, id, draft), topic.records.tombstone(key));
-  return { id, atMs, duplicate: false, ...(isOnlyJobId(topic, key) && { isJobId: true }) };
+  into.push(freeingId(groups, topic.source, id, draft, topic.records.tombstone(key)));
+  return { id, atMs, duplicate: false, ...(isOnlyJobId(groups, topic, key) && { isJobId: true }) };
 }
 
 function markerOf(
@@ -206,18 +219,25 @@ export async function checkTimes(
 
 function planChange(
   context: PlanContext,
-  topic: DelayedTopic,
+  { source, delayed }: Target,
   change: ScheduleChange,
   nowMs: number,
   into: Attachment[],
-  { call, claim }: { readonly call: DirectCall | undefined; readonly claim: Claim | undefined },
+  {
+    call,
+    claim,
+    draft,
+  }: {
+    readonly call: DirectCall | undefined;
+    readonly claim: Claim | undefined;
+    readonly draft: Draft;
+  },
 ): PlannedResult {
-  const { records, source } = topic;
   const { partition, delayMs, cron, timeZone, overlap, jobId } = change;
   const record =
     change.record && jobId !== undefined ? withJobId(change.record, jobId) : change.record;
   const watch = call?.previousSchedules.get(change);
-  const hasReceipt = call !== undefined && cron === undefined && topic.rows !== undefined;
+  const hasReceipt = call !== undefined && cron === undefined;
   const placed =
     record &&
     placeOutput(
@@ -226,11 +246,12 @@ function planChange(
       context.keylessSerial,
     );
   if (placed !== undefined && (delayMs ?? change.atMs ?? cron) === undefined) {
-    if (claim !== undefined) return claim.take(placed, nowMs, nowMs, into);
     into.push(placed);
-    const locate = hasReceipt ? locator(placed, (at) => locatedAt(topic, at)) : undefined;
+    if (claim !== undefined) return claim.take(placed, placed.partition, nowMs, nowMs);
+    const locate = hasReceipt ? locator(placed, (at) => locatedAt(source, at)) : undefined;
     return { id: "", atMs: nowMs, duplicate: false, locate };
   }
+  const { records } = delayed as DelayedTopic;
   const id = claim === undefined ? (change.id ?? context.newId()) : pendingIdOf(claim);
   const key = keyOf(id);
   // If an existing cron schedule is overdue, keep its due time. Applications resend their schedules at startup, and
@@ -241,19 +262,20 @@ function planChange(
   const atMs = existing !== undefined && existing.atMs <= nowMs ? existing.atMs : nextMs;
   // Write a tombstone even if a new record with the same id follows. Otherwise, if the new record were erased later,
   // the record that it replaced would become pending again.
-  if (change.id !== undefined) into.push(records.tombstone(key));
+  if (change.id !== undefined)
+    into.push(freeingId(context.groups, source, id, draft, records.tombstone(key)));
   if (record === undefined) return { id, atMs, duplicate: false };
   const fromMs = cron === undefined ? undefined : nowMs;
   // Keep the replaced schedule's reference to its last occurrence. Applications resend their schedules at startup,
   // and the `overlap` check must still detect that this occurrence is unfinished.
   const previous = watch?.found?.terms.previous;
-  const ticket = claim?.ticket ?? (hasReceipt ? randomTicket(context.deps.random) : undefined);
+  const ticket = claim?.ticket ?? (hasReceipt ? context.groups.tickets.next() : undefined);
   const terms = { id, partition, cron, timeZone, fromMs, overlap, previous, ticket };
   const pending = records.attachment(encodePending(key, atMs, { terms, record }));
   // A backlog must not reject a schedule. Applications resend those at startup, before their workers run.
   const stored = { isNewDelay: cron === undefined, ...pending };
-  if (claim !== undefined) return claim.take(stored, atMs, nowMs, into);
   into.push(stored);
+  if (claim !== undefined) return claim.take(stored, partition ?? 0, atMs, nowMs);
   if (ticket === undefined) return { id, atMs, duplicate: false };
   const locate = locator(stored, ({ entry }) => ({
     receipt: receiptWithOrigin({ key, ticket }, records.reader.topicId, encodeReceipt(entry)),
@@ -277,7 +299,12 @@ export function planRelease(
   const nowMs = Math.floor(context.deps.clock.now());
   // The clock was set back, so the record is no longer due.
   if (position.atMs > nowMs) return [];
-  if (pending === undefined || records.reader.isErased(offset)) return [records.tombstone(key)];
+  if (pending === undefined || records.reader.isErased(offset)) {
+    const owner = context.groups.core.ownerOf(topic.source.id);
+    const row = owner?.pendingRows.get(offset);
+    const onAdded = (): void => void (owner && row !== undefined && transitions.evict(owner, row));
+    return [{ ...records.tombstone(key), onAdded }];
+  }
   return releaseOf(context, topic, position, pending, nowMs);
 }
 
@@ -292,12 +319,12 @@ function releaseOf(
   const output = { topic: topic.source.name, partition, record: withTraceLink(record) };
   const released = placeRecord(context.deps.topics, output, context.keylessSerial);
   if (cron === undefined) {
-    const followed = planFollow(topic, key, terms, released);
-    return [...followed, releaseTombstone(topic, key, terms.firstOffset ?? offset, released)];
+    following(context.groups, topic, { key, terms }, released);
+    return [released, releaseTombstone(topic, key, terms.firstOffset ?? offset, released)];
   }
   const again = (atMs: number, changed?: Partial<Terms>): Attachment[] => {
     const next = { ...terms, fromMs: nowMs, problem: undefined, ...changed };
-    return replacement(topic, key, atMs, { terms: next, record });
+    return replacement(context, topic, key, atMs, { terms: next, record });
   };
   let nextMs: number;
   try {
@@ -349,7 +376,10 @@ export function planMove(
   if (time.delayMs === 0) return releaseOf(context, topic, position, found, Math.floor(nowMs));
   const firstOffset = terms.firstOffset ?? position.offset;
   const moved = terms.cron === undefined ? { ...terms, firstOffset } : { ...terms, fromMs: 0 };
-  return replacement(topic, position.key, timeOf(time, Math.ceil(nowMs)), { terms: moved, record });
+  return replacement(context, topic, position.key, timeOf(time, Math.ceil(nowMs)), {
+    terms: moved,
+    record,
+  });
 }
 
 /**
@@ -357,6 +387,7 @@ export function planMove(
  * list if the schedule has produced a newer record in the meantime.
  */
 export function planOffset(
+  context: PlanContext,
   topic: DelayedTopic,
   { position, record, terms }: Found,
   partition: number,
@@ -364,20 +395,24 @@ export function planOffset(
 ): Attachment[] {
   if (terms.previous?.partition !== partition || terms.previous.from > offset) return [];
   const previous = { ...terms.previous, from: offset, to: offset + 1 };
-  return replacement(topic, position.key, position.atMs, { terms: { ...terms, previous }, record });
+  return replacement(context, topic, position.key, position.atMs, {
+    terms: { ...terms, previous },
+    record,
+  });
 }
 
-export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
+export function planRepair(context: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
   const { position, record, terms } = found;
   // Skip the repair if the schedule's latest version is not committed yet. The entry with that version may also contain
   // a new record produced by the schedule. `repairOf` uses only committed offsets, so it would miss that record.
   if (position.offset >= topic.records.reader.highWatermark) return [];
-  const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
+  const repair = repairOf(topic, position.atMs, terms, Math.ceil(context.deps.clock.now()));
   if (repair === undefined) return [];
-  return replacement(topic, position.key, repair.atMs, { terms: repair.terms, record });
+  return replacement(context, topic, position.key, repair.atMs, { terms: repair.terms, record });
 }
 
 function replacement(
+  { groups }: PlanContext,
   topic: DelayedTopic,
   key: Uint8Array,
   atMs: number,
@@ -385,5 +420,5 @@ function replacement(
 ): Attachment[] {
   const { records } = topic;
   const next = records.attachment(encodePending(key, atMs, pending));
-  return [records.tombstone(key), ...planFollow(topic, key, pending.terms, next)];
+  return [records.tombstone(key), following(groups, topic, { key, terms: pending.terms }, next)];
 }

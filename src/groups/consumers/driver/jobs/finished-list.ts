@@ -1,5 +1,5 @@
 /**
- * Lists a group's finished jobs, latest append first. Nothing is stored for this. Each partition is read backwards from
+ * Lists a group's finished jobs, latest append first. Most of them have no row. Each partition is read backwards from
  * the group's position, in windows that grow, and `JobView` decides about each record. The partitions are merged by
  * the entries that appended their records, because producers can set any timestamp.
  *
@@ -9,23 +9,24 @@
 import { withFetches } from "#base";
 import type { GroupRange, JobPage } from "#base";
 import { without } from "#groups/consumers/core";
-import type { Group, Source } from "#groups/consumers/core";
+import type { Source } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { ConsumerKey, PartitionReader } from "#server/service";
-import { lettersOf } from "../dead-topics.ts";
-import { chunkBytesMax, chunkBytesMin, jobLookupPassesMax } from "../limits.ts";
+import { chunkBytesMax, chunkBytesMin } from "../limits.ts";
 import { decodeToken, encodeToken, isLater, LATEST } from "./finished-token.ts";
 import type { Bookmark, Rank } from "./finished-token.ts";
 import { shownBytes } from "./job-details.ts";
 import type { JobHost } from "./job-host.ts";
-import { contentOf, JobView, keepsChanging } from "./job-lookup.ts";
-import type { Finding, Job, JobCaller, Read } from "./job-lookup.ts";
+import { JobView } from "./job-lookup.ts";
+import type { JobCaller } from "./job-lookup.ts";
 import { jobIdIn, reportOf } from "./job-reference.ts";
-import type { LetterIndexes } from "./letter-index.ts";
+
 import * as limits from "./limits.ts";
 import { candidatesIn, PageBuilder } from "./page-builder.ts";
 import type { Candidate, JobQuery } from "./page-builder.ts";
-import { readChunk } from "./read-chunk.ts";
+import { readChunk } from "../read-chunk.ts";
+
+const SKIPPED_SPANS_OFFSETS = 65_536;
 
 /** The part of a partition that has not been listed yet. */
 interface Tail {
@@ -46,7 +47,7 @@ interface Tail {
 /** Builds one page. */
 export class FinishedList {
   readonly #host: JobHost;
-  readonly #indexes: LetterIndexes;
+
   readonly #key: ConsumerKey;
   readonly #after: string;
   readonly #caller: JobCaller;
@@ -54,13 +55,13 @@ export class FinishedList {
 
   constructor(
     host: JobHost,
-    indexes: LetterIndexes,
+
     key: ConsumerKey,
     query: JobQuery,
     caller: JobCaller,
   ) {
     this.#host = host;
-    this.#indexes = indexes;
+
     this.#key = key;
     this.#after = query.after ?? "";
     this.#caller = caller;
@@ -102,30 +103,28 @@ export class FinishedList {
     if (log.isErased(offset)) return;
     const position = { partition: log.partition, offset };
     const status = reportOf({ state: "finished" }, position, jobIdIn(headers));
-    if (this.#page.matches(status, record)) this.#page.add(status, record, isWhole);
+    if (this.#page.matches(status.jobId, record)) this.#page.add(status, record, isWhole);
   }
 
-  /** Moves the last unread records to `found`, as far as they are finished. It may only prepare that. */
+  /** Moves the last unread records to `found`, as far as they are finished.  */
   async #readWindow(tail: Tail, isMerged: boolean): Promise<void> {
-    const { log, source, unread } = tail;
+    const { log, unread } = tail;
     this.#caller.signal?.throwIfAborted();
     const last = unread.at(-1) as GroupRange;
     const { to } = last;
-    let from = Math.max(last.from, log.lowestOffset, to - tail.windowRecords);
+    const from = Math.max(last.from, log.lowestOffset, to - tail.windowRecords);
     if (from >= to) {
       unread.length = 0;
       return;
     }
-    if (from < source.outcomes.deadBelow && !(await this.#indexLetters(source.group))) return;
+
     const candidates = await this.#records(tail, from, to);
     if (candidates === undefined) {
       tail.windowRecords = 1;
       return;
     }
     if (isMerged) await this.#readAppends(tail, from, to);
-    const { finished, decidedFrom = from } = await this.#decide(log, candidates);
-    from = decidedFrom;
-    tail.found = finished;
+    tail.found = await this.#host.whenCommitted(() => this.#finished(log, candidates));
     tail.bound = rankAt(tail, from);
     unread.pop();
     if (from > last.from) unread.push({ from: last.from, to: from });
@@ -136,20 +135,6 @@ export class FinishedList {
       limits.finishedWindowRecordsMax,
       Math.ceil(chunkBytesMax / tail.recordBytes),
     );
-  }
-
-  /** Continues the index of dead letters, which can take several pages. Resolves with whether it is complete. */
-  async #indexLetters(group: Group): Promise<boolean> {
-    const { deps, cache } = this.#host.groups;
-    const letters = lettersOf(deps.topics, group);
-    if (letters === undefined) return true;
-    const index = this.#indexes.of(group, letters);
-    for (const end = letters.highWatermark; index.end < end;) {
-      if (this.#page.isFull) return false;
-      await this.#indexes.extend(index, index.end + 1, cache, this.#caller);
-      this.#page.readBytes += chunkBytesMax;
-    }
-    return true;
   }
 
   /** Resolves with undefined if the records are much larger than those of the previous window. */
@@ -200,63 +185,28 @@ export class FinishedList {
     tail.appends = [...appends, ...known];
   }
 
-  /**
-   * Looks up the state of each record, which can take a read of its dead letter. Once the page has read enough, it stops
-   * at `decidedFrom`. The last record is always decided, so that the list advances.
-   */
-  async #decide(
-    log: PartitionReader,
-    candidates: readonly Candidate[],
-  ): Promise<{ finished: Candidate[]; decidedFrom: number | undefined }> {
-    const { groups } = this.#host;
-    // `isPassed` keeps the content, which has just been read.
-    let jobs = candidates.toReversed().map(({ record, keyHash }): Job => {
-      return { log, offset: record.offset, content: contentOf(record, keyHash), isPassed: true };
+  #finished(log: PartitionReader, candidates: readonly Candidate[]): Candidate[] {
+    const view = new JobView(this.#host.groups, this.#key, this.#caller);
+    return candidates.filter(({ record: { offset }, keyHash }) => {
+      // The record has just been read, so the lookup needs no read.
+      const found = view.look({ log, offset, content: keyHash, isPassed: true });
+      return typeof found === "object" && found.state === "finished";
     });
-    let found: (Finding | Read)[] = [];
-    let decidedFrom: number | undefined;
-    for (let pass = 0; pass < jobLookupPassesMax; pass++) {
-      found = await this.#host.whenCommitted(() => {
-        const view = new JobView(groups, this.#indexes, this.#key, this.#caller);
-        return jobs.map((job, at) => (typeof found[at] === "object" ? found[at] : view.look(job)));
-      });
-      if (found.every((each) => typeof each === "object")) {
-        const finished = candidates.filter((_, at) => {
-          return (found[candidates.length - 1 - at] as Finding | undefined)?.state === "finished";
-        });
-        return { finished, decidedFrom };
-      }
-      for (const [at, job] of jobs.entries()) {
-        const read = found[at];
-        if (typeof read !== "function") continue;
-        if (at > 0 && this.#page.isFull) {
-          decidedFrom = job.offset + 1;
-          jobs = jobs.slice(0, at);
-          break;
-        }
-        await this.#counted(read, job.letter ?? job);
-      }
-    }
-    throw keepsChanging();
-  }
-
-  async #counted(read: Read, { log, offset }: Pick<Job, "log" | "offset">): Promise<void> {
-    const { cache } = this.#host.groups;
-    const isCached = cache.peek(log, offset) !== undefined;
-    await read();
-    if (!isCached) this.#page.readBytes += cache.peek(log, offset)?.memoryBytes ?? chunkBytesMin;
   }
 }
 
 /** The offsets below `end` that the group has reached. A backlog lies beyond them, so it is never read. */
 function mayBeFinished(source: Source, log: PartitionReader, end: number): GroupRange[] {
-  const { group, cursor, lanes, outcomes, cancelled } = source;
-  // The outcome of a redriven job is known from its letter, even if that of its neighbours is not.
-  const mayBeRedriven = outcomes.deadBelow > 0 && group.dead.redriveTo > 0;
-  const from = Math.max(log.lowestOffset, mayBeRedriven ? 0 : outcomes.unknownBelow);
-  const [lane] = group.order === "partition" ? lanes.values() : [];
+  const { group, cursor, lanes, forgotten, cancelled } = source;
+  const from = Math.max(log.lowestOffset, forgotten.skip(0));
+  const lane = group.order === "partition" ? lanes.get(0) : undefined;
   const to = Math.min(end, cursor, lane?.from ?? Infinity, log.stableOffset);
-  return from < to ? [...without([{ from, to }], cancelled?.within(from, to) ?? [])] : [];
+  // A page reads no further back than this, so the cost does not grow with the number of spans.
+  const start = Math.max(from, to - SKIPPED_SPANS_OFFSETS);
+  const skipped = cancelled.within(start, to);
+  if (skipped[0]?.from === start)
+    skipped[0] = { from: Math.max(from, cancelled.startOf(start)), to: skipped[0].to };
+  return from < to ? [...without([{ from, to }], skipped)] : [];
 }
 
 function rankAt({ appends, bound }: Tail, offset: number): Rank {

@@ -1,13 +1,14 @@
-/** Counts a group's jobs by state, from its lanes and the log's index. It reads no record of the topic. */
+/** Counts a group's jobs by state, from its rows, its lanes and the log's index. It reads no record of the topic. */
 import type { JobCountsResponse } from "#base";
-import { countJobs, within } from "#groups/consumers/core";
-import type { JobFacts } from "#groups/consumers/core";
+import { countJobs } from "#groups/consumers/core";
+import type { JobFacts, Source } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { ConsumerKey } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import { logOf } from "../gone-heads.ts";
-import { countLetters, deadRecordsOf } from "../progress.ts";
+import { deadRecordsOf } from "../admin/descriptions.ts";
 import type { JobHost } from "./job-host.ts";
+import { countOutside } from "./record-counts.ts";
 
 export async function jobCountsOf(
   host: JobHost,
@@ -25,9 +26,9 @@ export async function jobCountsOf(
 export function factsOf({ deps: { topics }, waitingResults }: ActiveGroups): JobFacts {
   return {
     handledTo: (lane) => waitingResults.handledTo(lane),
-    countRecords(source, offsets) {
+    countRecords(source, from, to) {
       const log = logOf(topics, source);
-      return log ? countLetters(topics, log, within(offsets, log.lowestOffset, Infinity)) : 0;
+      return log ? countOutside(topics, log, { from, to }, source.cancelled) : 0;
     },
   };
 }
@@ -38,20 +39,19 @@ function countsInGroup(
 ): JobCountsResponse {
   const { topics } = groups.deps;
   const group = groups.find(name, topic);
-  const facts = factsOf(groups);
-  const counts = { waiting: 0, delayed: 0, active: 0, retrying: 0, dead: 0 };
-  for (let partition = 0; partition < (topics.named(topic)?.partitionCount ?? 1); partition++) {
+  const endOf = (source: Source): number => logOf(topics, source)?.stableOffset ?? 0;
+  const own = group && countJobs(group, endOf, factsOf(groups));
+  const counts = { waiting: 0, delayed: 0, active: 0, retrying: 0, ...own, dead: 0 };
+  for (
+    let partition = group?.partitions.length ?? 0;
+    partition < (topics.named(topic)?.partitionCount ?? 1);
+    partition++
+  ) {
     const log = findPartition(topics, { topic, partition });
-    const source = group?.partitions[partition];
-    const { lowestOffset: from, stableOffset: to } = log;
-    if (source === undefined) counts.waiting += countLetters(topics, log, [{ from, to }]);
-    else countJobs(source, to, facts, counts);
+    counts.waiting += countOutside(topics, log, { from: 0, to: log.stableOffset });
   }
   if (group === undefined) return counts;
-  const { dead } = group;
-  if (dead.redriveTo > 0 && logOf(topics, dead) !== undefined) {
-    countJobs(dead, dead.redriveTo, facts, counts);
-  }
+  counts.waiting += group.wanted.sizeIn(0, Infinity);
   if (groups.deadTopics.rejection(group) === undefined) counts.dead = deadRecordsOf(topics, group);
   return counts;
 }

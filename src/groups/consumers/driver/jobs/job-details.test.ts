@@ -4,7 +4,7 @@ import { ProglogError } from "#base";
 import type { JobPosition } from "#base";
 import { findPartition } from "#server/service";
 import { Delays } from "../delays/delays.ts";
-import { References } from "../job-ids/references.ts";
+import { References } from "../adding/references.ts";
 import { later, released, send } from "../testing/delays.ts";
 import { CALLER, listAll } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";

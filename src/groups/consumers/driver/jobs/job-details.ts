@@ -2,16 +2,16 @@
 import { hasPriorities, priorityOfPartition, recordBytes, withFields } from "#base";
 import type { GetJobResponse, JobContent, JobReport, RecordInput } from "#base";
 import type { PartitionReader } from "#server/service";
-import { originOfLetter } from "../dead-letter.ts";
-import { keyOf } from "../delays/stored.ts";
-import { decodeDelayReceipt } from "../job-ids/tickets.ts";
+import { originOfLetter } from "../dead-letters/dead-letter.ts";
+import { decodeDelayReceipt } from "../adding/tickets.ts";
 import { headReadBytes } from "../limits.ts";
 import type { JobHost } from "./job-host.ts";
 import type { Finding, JobCaller } from "./job-lookup.ts";
 import { jobIdIn } from "./job-reference.ts";
 import type { JobReference } from "./job-reference.ts";
 import * as limits from "./limits.ts";
-import { readChunk } from "./read-chunk.ts";
+import { readChunk } from "../read-chunk.ts";
+import { field, NO_ROW, rowNamed } from "#groups/consumers/core";
 
 interface Stored {
   readonly record: RecordInput;
@@ -36,7 +36,7 @@ export async function detailsOf(
     const status = withFields(job.report(finding), { receipt, partition: terms.partition ?? 0 });
     return { status: described(host, topic, status, 0), record: shown(record, true) };
   }
-  const stored = await storedOf(host, job, caller);
+  const stored = await storedOf(host, job, finding, caller);
   const report = job.report(finding);
   if (stored === undefined && (finding.state === "unknown" || !job.hasPosition)) {
     return { status: report, record: null };
@@ -56,11 +56,16 @@ export async function detailsOf(
 async function storedOf(
   host: JobHost,
   { placed }: JobReference,
+  { letter, copy: held }: Finding,
   caller: JobCaller,
 ): Promise<Stored | undefined> {
   if (placed === undefined) return undefined;
-  const { log, offset, letter } = placed;
+  const { log, offset } = placed;
   const original = await read(host, log, offset, caller);
+  if (original === undefined && held !== undefined) {
+    const found = await host.groups.use(held.group).records.fetch(held, offset);
+    if (found.kind === "record") return { record: found.record, isWhole: true };
+  }
   if (original !== undefined || letter === undefined || !caller.mayReadLetters()) return original;
   const copy = await read(host, letter.log, letter.offset, caller);
   if (copy === undefined || originOfLetter(copy.record.headers ?? []).isOmitted) return undefined;
@@ -107,19 +112,19 @@ export function described(
   return { ...status, ...(priority && { priority }), ...(addedAtMs > 0 && { addedAtMs }) };
 }
 
-/** The time in the row of the job's id. It is 0 while the rows are being loaded, because a list does not wait for that. */
 function creationTimeOf(
-  { delays }: JobHost,
+  { groups }: JobHost,
   topic: string,
   { jobId, noPosition, partition, offset, receipt }: JobReport,
 ): number | undefined {
-  const rows = delays.topics.find(topic)?.rows;
-  if (jobId === undefined || rows === undefined) return undefined;
-  if (!rows.isLoaded) return 0;
-  if (noPosition === true) {
-    return receipt === undefined ? undefined : rows.named(decodeDelayReceipt(receipt))?.createdMs;
-  }
-  const row = rows.get(keyOf(jobId));
-  const isOwn = row?.stage === "appended" && row.partition === partition && row.offset === offset;
-  return isOwn ? row.createdMs : undefined;
+  const owner = groups.core.ownerOf(groups.deps.topics.named(topic)?.id ?? 0);
+  if (jobId === undefined || owner === undefined || (noPosition === true && receipt === undefined))
+    return undefined;
+  const row =
+    noPosition === true
+      ? rowNamed(owner, decodeDelayReceipt(receipt as string))
+      : (owner.partitions[partition]?.rows.get(offset) ?? NO_ROW);
+  return row !== NO_ROW && owner.rows.has(row, field.HAS_ID)
+    ? owner.rows.get(row, field.ADDED_MS)
+    : undefined;
 }

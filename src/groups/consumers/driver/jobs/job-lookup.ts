@@ -1,65 +1,73 @@
 /**
- * Derives the state of jobs from the committed state of their group.
+ * Looks up the state of jobs in the committed state of their group: in their rows, or else in its spans and lanes.
  *
- * A `JobView` is synchronous, so it sees a consistent snapshot. If it lacks a record or a part of the dead-letter
- * index, it returns a `Read`. The caller runs the read to load the missing data, and then repeats the lookup.
+ * A `JobView` is synchronous, so it sees a consistent snapshot. If it lacks a record, it returns a `Read`. The caller
+ * runs the read to load the missing data, and then repeats the lookup.
  */
-import type { JobReport, JobState, LeasedRecord } from "#base";
 import { ProglogError } from "#base";
-import { headStateOf, indexAt, isCancelledIn, lowestOf, NO_KEY } from "#groups/consumers/core";
+import type { JobReport, LeasedRecord } from "#base";
+import {
+  copyOf,
+  field,
+  headStateOf,
+  heldStateOf,
+  indexAt,
+  isCancelledIn,
+  isForgotten,
+  isHeld,
+  isLost,
+  laneKeyOf,
+  laneOfRow,
+  lowestInLanes,
+  NO_KEY,
+  NO_ROW,
+  offsetOf,
+  sourceOf,
+} from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import type { ConsumerKey, PartitionReader, ReadCaller } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
-import { failureOfLetter } from "../dead-letter.ts";
-import { lettersOf } from "../dead-topics.ts";
-import { laneOf, standingOf, standingOfLetter } from "../job-ids/standing.ts";
+import { failureOfLetter, originOfLetter } from "../dead-letters/dead-letter.ts";
+import { lettersOf } from "../dead-letters/dead-topics.ts";
+import { logOf } from "../gone-heads.ts";
+import type { ErrorPointer } from "../held/held-records.ts";
 import * as limits from "../limits.ts";
-import type { LetterIndex, LetterIndexes } from "./letter-index.ts";
-import { readChunk } from "./read-chunk.ts";
+import { removalsOf } from "../table-upkeep.ts";
+import { readChunk } from "../read-chunk.ts";
 
 export interface JobCaller extends ReadCaller {
   /** Whether the caller may see the errors of dead letters. */
   readonly mayReadLetters: () => boolean;
 }
 
-/** A job's record, or one of its dead letters. */
-interface Tracked {
+/** The position of a job, and what a call knows about it. */
+export interface Job {
   readonly log: PartitionReader;
   readonly offset: number;
   /** A receipt proves that the offset had a record, rather than a transaction marker or an aborted record. */
   readonly hasReceipt?: boolean;
-  /** The hash of the key, if the job's row has told it. Unlike `content`, it outlasts the record. */
+  /** The hash of the key, if the job was found by its row in the group that has the ids. */
   readonly keyHash?: number | undefined;
-  /** The parts of the record that lookups need, or "gone" if it no longer exists. Undefined until it has been read. */
-  content?:
-    | "gone"
-    | { readonly keyHash: number; readonly attempts: number; readonly error: string }
-    | undefined;
-  /**
-   * The dead-letter topic's end offset at the time when a lookup first found this record finished. Any dead letter for
-   * the record is below this offset, so lookups can stop reading there even if the topic keeps growing.
-   */
-  lettersEnd?: number | undefined;
-}
-
-export interface Job extends Tracked {
-  /**
-   * The group epoch and the dead-letter topic id at the last lookup. If either changes, the cached `letter` and
-   * `lettersEnd` are stale and are cleared.
-   */
-  basis?: string;
+  /** The hash of the record's key, or "gone" if the record no longer exists. Undefined until it has been read. */
+  content?: "gone" | number | undefined;
   isPassed?: boolean;
-  letter?: Tracked | undefined;
 }
 
 export interface Finding extends Pick<
   JobReport,
   "state" | "attempts" | "error" | "nextAttemptAtMs" | "progress"
 > {
-  /** Where an unfinished job is queued: at its record, or at its redriven letter. */
+  /** Where a job without a held or dead row is queued. */
   readonly place?: { readonly source: Source; readonly offset: number; readonly lane?: Lane };
-  /** The letter of a dead job. */
-  readonly letter?: { readonly offset: number; readonly keyHash: number };
+  /** The row of a held job, or of a dead one that has been redriven. It is valid only in the same turn. */
+  readonly row?: number;
+  /** The dead letter of a job that has died or is being redriven. */
+  readonly letter?: { readonly log: PartitionReader; readonly offset: number } | undefined;
+  readonly isDiscarded?: boolean;
+  /** The source that has a copy of a held job. */
+  readonly copy?: Source | undefined;
+  /** Where to read `error`. See `withError`. */
+  readonly errorAt?: string | ErrorPointer | undefined;
   /** Set only if the job is unfinished. Cheaply checks whether the job may have ended since this lookup. */
   readonly mayHaveEnded?: () => boolean;
 }
@@ -69,82 +77,124 @@ export type Read = () => Promise<void>;
 const UNKNOWN: Finding = { state: "unknown" };
 const CANCELLED: Finding = { state: "cancelled" };
 const FINISHED: Finding = { state: "finished" };
+const DELETED: Finding = {
+  state: "cancelled",
+  error: "the job's record was deleted before the job had ended",
+};
+const SKIPPED: Finding = {
+  state: "cancelled",
+  error: "the group was moved past the job before the job had ended",
+};
+const ENDED = { finished: FINISHED, cancelled: CANCELLED, deleted: DELETED, skipped: SKIPPED };
 
 export class JobView {
   readonly #groups: ActiveGroups;
-  readonly #indexes: LetterIndexes;
   readonly #key: ConsumerKey;
   readonly #caller: JobCaller;
   readonly #group: Group | undefined;
-  readonly #letters: PartitionReader | undefined;
-  readonly #basis: string;
   readonly #lowest = new Map<Source, number>();
   /** Whether to read unfinished records, so that a transaction's gap is not taken for a job. */
   readonly #checksGaps: boolean;
 
   constructor(
     groups: ActiveGroups,
-    indexes: LetterIndexes,
     key: ConsumerKey,
     caller: JobCaller,
     { checksGaps = false }: { readonly checksGaps?: boolean } = {},
   ) {
     this.#checksGaps = checksGaps;
     this.#groups = groups;
-    this.#indexes = indexes;
     this.#key = key;
     this.#caller = caller;
     this.#group = groups.find(key.group, key.topic);
-    this.#letters = this.#group && lettersOf(groups.deps.topics, this.#group);
-    this.#basis = `${this.#group?.epoch} ${this.#letters?.topicId}`;
   }
 
   look(job: Job | "lost"): Finding | Read {
-    if (job === "lost") return UNKNOWN;
+    if (job === "lost" || job.offset >= job.log.highWatermark) return UNKNOWN;
     const { log, offset } = job;
-    if (offset >= log.highWatermark) return UNKNOWN;
     const source = this.#group?.partitions[log.partition];
     if (source === undefined) return this.#ifPresent(job, this.#beforeFirstPoll(job));
-    if (job.basis !== this.#basis) {
-      job.basis = this.#basis;
-      job.letter = job.lettersEnd = undefined;
-    }
-    const unfinished = this.#unlessPassed(source, job);
+    const row = source.rows.get(offset) ?? NO_ROW;
+    if (row !== NO_ROW && source.group.rows.stateOf(row) !== "queued") return this.ofRow(row);
+    if (source.cancelled.has(offset)) return CANCELLED;
+    const unfinished = this.#unlessPassed(source, job, row);
     if (unfinished !== undefined) return this.#ifPresent(job, unfinished);
+    // Had the group found the job's record, it would have ended its row.
+    if (row !== NO_ROW) return DELETED;
+    if (source.forgotten.has(offset)) return this.#ofListedLetter(source, job);
     // Drop the cached content, because compaction may have removed the record since an earlier lookup read it.
     if (!job.isPassed && log.isCompacted === true) job.content = undefined;
     job.isPassed = true;
-    if (offset >= source.outcomes.deadBelow) return this.#withoutLetter(source, job);
-    if (this.#letters === undefined) return UNKNOWN;
-    const index = this.#indexes.of(source.group, this.#letters);
-    const behind = this.#unlessIndexed(index, job);
-    if (behind !== undefined) return behind;
-    const found = index.find(log.partition, offset);
-    if (found === "unknown") return UNKNOWN;
-    if (found === "none") return this.#withoutLetter(source, job);
-    if (job.letter?.offset !== found) {
-      job.letter = { log: index.log, offset: found, keyHash: job.keyHash };
+    // The offset may be a gap left by compaction or an aborted transaction. Groups pass gaps without counting them as
+    // skipped. If the partition can have gaps, check that the record exists before reporting it as finished.
+    const mayBeHidden = log.hasHiddenOffsets === true && job.hasReceipt !== true;
+    if (log.isCompacted !== true && !mayBeHidden) return FINISHED;
+    if (job.content === undefined) return this.#readOf(job);
+    return job.content === "gone" ? UNKNOWN : FINISHED;
+  }
+
+  /** The state in a row of this view's group that is neither delayed nor queued. */
+  ofRow(row: number): Finding {
+    const group = this.#group as Group;
+    const { rows, context } = group;
+    const state = rows.stateOf(row);
+    if (state in ENDED) return ENDED[state as keyof typeof ENDED];
+    const source = sourceOf(group, row);
+    const offset = offsetOf(group, row);
+    const log = logOf(this.#groups.deps.topics, source);
+    const letter = source === group.dead && log ? { log, offset } : undefined;
+    if (!isHeld(state)) {
+      if (state === "dead" && group.wanted.has(offset))
+        return { ...this.ofWanted(offset), row, letter };
+      return {
+        state: "dead",
+        attempts: rows.get(row, field.FAILURES),
+        letter,
+        isDiscarded: state === "discarded",
+      };
     }
-    return this.#findingOfLetter(source.group, index, job.letter);
+    if (log === undefined || isLost(group, row, removalsOf(log))) return DELETED;
+    const lane = laneOfRow(group, row);
+    const mayHaveEnded = (): boolean => source.held.get(offset) !== row;
+    const showsError = source !== group.dead || this.#caller.mayReadLetters();
+    const errorAt = showsError ? this.#groups.held.errorOf(group, row) : undefined;
+    const found = {
+      row,
+      letter,
+      copy: copyOf(group, row) < 0 ? undefined : source,
+      errorAt,
+      mayHaveEnded,
+    };
+    if (lane !== undefined) return { ...this.#ofHead(lane, log), ...found };
+    const shown = heldStateOf(group, row);
+    return {
+      state: shown === "retrying" ? shown : "waiting",
+      attempts: rows.get(row, field.FAILURES) + rows.get(row, field.EXPIRIES),
+      // A postponed job that is due is queued like any other. Clients tell the two kinds apart by this time.
+      nextAttemptAtMs: shown === "waiting" ? 0 : rows.get(row, field.TIME_MS) || context.wallMs,
+      ...found,
+    };
   }
 
-  /** Like `look`, for a record that has been read. Returns undefined if the group has passed it. */
-  lookIfOpen(job: Job): Finding | undefined {
-    const source = this.#group?.partitions[job.log.partition];
-    const found =
-      source === undefined ? this.#beforeFirstPoll(job) : this.#unlessPassed(source, job);
-    return typeof found === "function" ? undefined : found;
+  /** The state of a job whose letter has been redriven, but which has not joined the queue yet. */
+  ofWanted(letter: number): Finding {
+    const { wanted } = this.#group as Group;
+    return { state: "waiting", mayHaveEnded: () => !wanted.has(letter) };
   }
 
-  /**
-   * The state of the job whose dead letter has been read, if it is dead or being redriven. That needs no index, because
-   * a job gets a newer letter only after its redrive has ended.
-   */
-  lookAtLetter(letter: Tracked): Finding | undefined {
-    const group = this.#group;
-    if (group === undefined || this.#letters?.topicId !== letter.log.topicId) return undefined;
-    const found = this.#unlessRedriven(group, letter);
-    return typeof found === "function" ? undefined : found;
+  /** A dead job that has lost its row can still be found if a list has recently shown its letter. */
+  #ofListedLetter(source: Source, job: Job): Finding {
+    const { group } = source;
+    const log = lettersOf(this.#groups.deps.topics, group);
+    const offset = log && this.#groups.listedLetters.get(log, source.partition, job.offset);
+    if (log === undefined || offset === undefined)
+      return job.keyHash !== undefined && isGone(job) ? DELETED : UNKNOWN;
+    if (group.wanted.has(offset)) return this.ofWanted(offset);
+    const isDead =
+      !group.settled.has(offset) &&
+      !isGone({ log, offset }) &&
+      isForgotten(source, job.offset, NO_KEY);
+    return isDead ? { state: "dead", letter: { log, offset } } : UNKNOWN;
   }
 
   /** Returns `found`, unless the job is queued at an offset that has no record. */
@@ -155,156 +205,145 @@ export class JobView {
     const mayBeHidden = this.#checksGaps && log.hasHiddenOffsets === true;
     if (log.isCompacted !== true && !mayBeHidden) return found;
     if (content === undefined) return this.#readOf(job);
-    return content === "gone" ? UNKNOWN : found;
+    return content === "gone" ? lost(job) : found;
   }
 
   /**
    * Returns the state of a job whose group does not exist yet, or does not read the job's partition yet. This happens
    * if the job is appended before a worker polls.
    */
-  #beforeFirstPoll({ log, offset }: Job): Finding {
-    if (offset < log.lowestOffset) return UNKNOWN;
+  #beforeFirstPoll(job: Job): Finding {
+    if (isGone(job)) return lost(job);
     const { group, topic } = this.#key;
     const mayHaveEnded = (): boolean =>
-      this.#groups.find(group, topic)?.partitions[log.partition] !== undefined;
+      this.#groups.find(group, topic)?.partitions[job.log.partition] !== undefined;
     return { state: "waiting", mayHaveEnded };
   }
 
-  /**
-   * Returns the state of a record that the group has not finished, or a read that is needed to determine it. Returns
-   * undefined if the group is done with the record, whether it succeeded, was skipped or became a dead letter.
-   */
-  #unlessPassed(source: Source, record: Tracked): Finding | Read | undefined {
-    const { log, offset, content } = record;
+  /** Returns the state of a record that is ahead of the cursor or in a lane, or a read that is needed to tell. */
+  #unlessPassed(source: Source, job: Job, row: number): Finding | Read | undefined {
+    const { log, offset, content } = job;
     const { group, lanes } = source;
-    const isCancelled = (): boolean => source.cancelled?.has(offset) === true;
-    let keyHash = typeof content === "object" ? content.keyHash : record.keyHash;
-    if (keyHash === undefined && this.#needsKey(source, offset) && !isCancelled()) {
-      return content === undefined ? this.#readOf(record) : UNKNOWN;
-    }
-    keyHash ??= NO_KEY;
-    const standing = standingOf(source, record, keyHash, this.#groups.waitingResults);
-    if (standing === "passed") return undefined;
-    if (standing === "cancelled") return CANCELLED;
-    if (standing === "lost") return UNKNOWN;
+    const hasLeft = (): boolean => source.cancelled.has(offset) || isGone(job) || group.isDeleted;
     if (offset >= source.cursor) {
-      const mayHaveEnded = (): boolean =>
-        source.cursor > offset || group.isDeleted || isCancelled();
-      return { state: "waiting", place: { source, offset }, mayHaveEnded };
+      const mayHaveEnded = (): boolean => source.cursor > offset || hasLeft();
+      return isGone(job)
+        ? lost(job, row)
+        : { state: "waiting", place: { source, offset }, mayHaveEnded };
     }
-    const lane = laneOf(source, offset, keyHash) as Lane;
+    const keyHash =
+      row === NO_ROW
+        ? typeof content === "number"
+          ? content
+          : job.keyHash
+        : group.rows.get(row, field.KEY_HASH);
+    if (keyHash === undefined && this.#needsKey(source, offset)) {
+      return content === undefined ? this.#readOf(job) : UNKNOWN;
+    }
+    const lane = laneOf(source, offset, keyHash ?? NO_KEY);
+    if (lane === undefined) return undefined;
+    if (isCancelledIn(lane, offset)) return CANCELLED;
+    // A record is also active while its result waits, and even if it has been deleted meanwhile.
+    const isLeased = offset < (lane.lease?.to ?? this.#groups.waitingResults.handledTo(lane));
+    if (!isLeased && isGone(job)) return lost(job, row);
     const mayHaveEnded = (): boolean =>
       (lanes.get(lane.key)?.from ?? Infinity) > offset ||
-      isCancelled() ||
-      isCancelledIn(lane, offset);
-    const isLeased = standing === "leased";
+      isCancelledIn(lane, offset) ||
+      (isLeased ? source.cancelled.has(offset) : hasLeft());
     const place = { source, offset, lane };
-    const progress = log.isErased(offset) ? "" : (lane.progress?.get(offset) ?? "");
-    if (lane.from < offset) {
-      return isLeased
-        ? { state: "active", attempts: 1, progress, mayHaveEnded }
-        : { state: "waiting", place, mayHaveEnded };
+    if (lane.from === offset) {
+      const errorAt = row === NO_ROW ? undefined : this.#groups.held.errorOf(group, row);
+      return { ...this.#ofHead(lane, log), errorAt, place, mayHaveEnded };
     }
-    const showsError =
-      !log.isErased(offset) && (source !== group.dead || this.#caller.mayReadLetters());
-    const error = showsError ? lane.error : "";
-    return { ...findingOfHead(lane, isLeased), error, progress, place, mayHaveEnded };
+    if (!isLeased) return { state: "waiting", place, mayHaveEnded };
+    return { state: "active", attempts: 1, progress: progressOf(lane, log, offset), mayHaveEnded };
+  }
+
+  #ofHead(lane: Lane, log: PartitionReader): Finding {
+    const { from, failures, expiries, lease } = lane;
+    const isLeased = from < (lease?.to ?? this.#groups.waitingResults.handledTo(lane));
+    const state = headStateOf(lane) as Finding["state"];
+    // A job in a lane is due.
+    const nextAttemptAtMs = state === "retrying" ? lane.source.group.context.wallMs : 0;
+    const attempts = failures + expiries + Number(isLeased);
+    return { state, attempts, nextAttemptAtMs, progress: progressOf(lane, log, from) };
   }
 
   /** Whether only the record's key can tell if it is in a lane. */
   #needsKey(source: Source, offset: number): boolean {
-    if (source.group.order !== "key" || offset >= source.cursor) return false;
-    return offset >= this.#lowestOf(source) && laneOf(source, offset, NO_KEY) === undefined;
+    if (source.group.order !== "key") return false;
+    const lowest = this.#lowest.get(source) ?? lowestInLanes(source);
+    this.#lowest.set(source, lowest);
+    return offset >= lowest && laneOf(source, offset, NO_KEY) === undefined;
   }
 
-  #withoutLetter({ outcomes }: Source, record: Tracked): Finding | Read {
-    const { log, offset, content } = record;
-    if (offset < outcomes.unknownBelow) return UNKNOWN;
-    // The offset may be a gap left by compaction or an aborted transaction. Groups pass gaps without counting them as
-    // skipped. If the partition can have gaps, check that the record exists before reporting it as finished.
-    const mayBeHidden = log.hasHiddenOffsets === true && record.hasReceipt !== true;
-    if (log.isCompacted !== true && !mayBeHidden) return FINISHED;
-    if (content === undefined) return this.#readOf(record);
-    return content === "gone" ? UNKNOWN : FINISHED;
-  }
-
-  /** Returns undefined if the letter was redriven, and the group has passed it. */
-  #unlessRedriven(group: Group, letter: Tracked): Finding | Read | undefined {
-    const { log, offset, content } = letter;
-    const isGone = offset < log.lowestOffset || log.isErased(offset) || content === "gone";
-    if (!isGone && content === undefined) return this.#readOf(letter);
-    const keyHash = (typeof content === "object" ? content.keyHash : letter.keyHash) ?? NO_KEY;
-    const standing = standingOfLetter(group, letter, keyHash, this.#groups.waitingResults);
-    if (standing === "leased") return this.#unlessPassed(group.dead, letter);
-    if (isGone || typeof content !== "object" || standing === "lost") return UNKNOWN;
-    if (standing === "queued") return this.#unlessPassed(group.dead, letter);
-    if (standing === "passed") return undefined;
-    if (standing === "cancelled") return CANCELLED;
-    const error = this.#caller.mayReadLetters() ? content.error : "";
-    return { state: "dead", attempts: content.attempts, error, letter: { offset, keyHash } };
-  }
-
-  #findingOfLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {
-    const { dead } = group;
-    const { offset } = letter;
-    const open = this.#unlessRedriven(group, letter) ?? this.#unlessIndexed(index, letter);
-    if (open !== undefined) return open;
-    // The redriven job may have failed again and produced a newer dead letter. If dead letters after this offset were
-    // deleted or erased, the newer one could be among them, so report the outcome as unknown.
-    const mayHaveDied = offset < index.completeFrom && offset < dead.outcomes.deadBelow;
-    return mayHaveDied ? UNKNOWN : this.#withoutLetter(dead, letter);
-  }
-
-  /**
-   * Checks whether the dead-letter index extends far enough to contain this record's dead letter, if there is one.
-   * Returns undefined if it does, and otherwise a `Read` that extends the index.
-   */
-  #unlessIndexed(index: LetterIndex, record: Tracked): Read | undefined {
-    const end = (record.lettersEnd ??= index.log.highWatermark);
-    if (index.end >= end) return undefined;
-    return () => this.#indexes.extend(index, end, this.#groups.cache, this.#caller);
-  }
-
-  #readOf(record: Tracked): Read {
+  #readOf(job: Job): Read {
     return async () => {
-      const { log, offset } = record;
+      const { log, offset } = job;
       const options = { readBytes: limits.headReadBytes, sender: this.#caller };
       const chunk = await readChunk(this.#groups.cache, log, offset, options);
-      const found = chunk?.recordAt(offset);
-      if (chunk === undefined || (found?.kind !== "record" && found?.kind !== "unfit")) {
-        record.content = "gone";
-        return;
-      }
-      const keyHash = chunk.keys[indexAt(chunk, offset)] as number;
-      record.content = contentOf(found.record, keyHash);
+      const at = chunk === undefined ? -1 : indexAt(chunk, offset);
+      job.content = chunk?.offsets[at] === offset ? chunk.keys[at] : "gone";
     };
   }
-
-  #lowestOf(source: Source): number {
-    const lowest = this.#lowest.get(source) ?? lowestOf(source);
-    this.#lowest.set(source, lowest);
-    return lowest;
-  }
 }
 
-function stateOfHead(lane: Lane): JobState {
-  const state = headStateOf(lane);
-  return state === "delayed" ? "waiting" : state;
+/** Reads the error that a finding points at. For a dead job, that is in its letter. */
+export async function withError(
+  groups: ActiveGroups,
+  finding: Finding,
+  job: Pick<Job, "offset"> | undefined,
+  caller: JobCaller,
+): Promise<Finding> {
+  const { state, errorAt, letter } = finding;
+  if (errorAt !== undefined) return { ...finding, error: await groups.held.read(errorAt, caller) };
+  if (state !== "dead" || letter === undefined) return finding;
+  const record = await readLetter(groups, letter, job, caller);
+  if (record === undefined) return { ...finding, letter: undefined };
+  return { ...finding, ...shownFailure(record, caller) };
 }
 
-export function findingOfHead(lane: Lane, isLeased: boolean): Finding {
-  const state = stateOfHead(lane);
-  const attempts = lane.failures + lane.expiries + (isLeased ? 1 : 0);
-  // A postponed job that is due is queued like any other. Clients tell the two kinds apart by this time.
-  const isQueued = headStateOf(lane) === "waiting";
-  if (state === "active" || isQueued) return { state, attempts, nextAttemptAtMs: 0 };
-  // After an expired lease or a manual retry, the next attempt has no time of its own, and is due now.
-  const dueAtMs = state === "retrying" ? lane.source.group.context.wallMs : 0;
-  return { state, attempts, nextAttemptAtMs: lane.notBeforeMs || dueAtMs };
+export function shownFailure(
+  { headers }: LeasedRecord,
+  caller: JobCaller,
+): Pick<Finding, "attempts" | "error"> {
+  const { attempts, error } = failureOfLetter(headers);
+  return { attempts, error: caller.mayReadLetters() ? error : "" };
 }
 
-export function contentOf({ headers }: LeasedRecord, keyHash: number): Tracked["content"] {
-  return { keyHash, ...failureOfLetter(headers) };
+/** Undefined if the letter is gone. A discarded job's row can outlive the topic of its letter, so this checks the origin. */
+export async function readLetter(
+  { cache }: ActiveGroups,
+  { log, offset }: NonNullable<Finding["letter"]>,
+  job: Pick<Job, "offset"> | undefined,
+  sender: JobCaller,
+): Promise<LeasedRecord | undefined> {
+  if (offset >= log.stableOffset || isGone({ log, offset })) return undefined;
+  const chunk = await readChunk(cache, log, offset, { readBytes: limits.headReadBytes, sender });
+  const found = chunk?.recordAt(offset);
+  const isOwn =
+    found?.kind === "record" && originOfLetter(found.record.headers).offset === job?.offset;
+  return isOwn && !log.isErased(offset) ? found.record : undefined;
+}
+
+function isGone({ log, offset }: Pick<Job, "log" | "offset">): boolean {
+  return offset < log.lowestOffset || log.isErased(offset);
+}
+
+/** Only a row shows that an offset without a record has had a job. */
+function lost(job: Job, row: number = NO_ROW): Finding {
+  const hasRow = row !== NO_ROW || job.keyHash !== undefined;
+  return hasRow && !job.log.isErased(job.offset) ? DELETED : UNKNOWN;
+}
+
+/** The lane of a record that the cursor has reached, unless the lane has passed it. */
+function laneOf({ group, lanes }: Source, offset: number, keyHash: number): Lane | undefined {
+  const lane = lanes.get(laneKeyOf(group, offset, keyHash));
+  return lane !== undefined && lane.from <= offset ? lane : undefined;
+}
+
+function progressOf({ progress }: Lane, log: PartitionReader, offset: number): string {
+  return log.isErased(offset) ? "" : (progress?.get(offset) ?? "");
 }
 
 export function keepsChanging(): ProglogError {

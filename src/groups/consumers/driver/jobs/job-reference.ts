@@ -3,13 +3,13 @@ import { decodeReceipt, JOB_ID_HEADER, ProglogError, rejected } from "#base";
 import type { JobPosition, JobReport, RecordHeader } from "#base";
 import { failureOf, findPartition } from "#server/service";
 import type { ReadCaller } from "#server/service";
-import { textOf } from "../dead-letter.ts";
-import type { Resolved } from "../job-ids/references.ts";
-import { isDelayReceipt } from "../job-ids/tickets.ts";
+import { textOf } from "../dead-letters/dead-letter.ts";
+import type { Resolved } from "../adding/references.ts";
+import { isDelayReceipt } from "../adding/tickets.ts";
 import * as limits from "../limits.ts";
 import type { JobHost } from "./job-host.ts";
 import type { Finding, Job, JobView, Read } from "./job-lookup.ts";
-import { readChunk } from "./read-chunk.ts";
+import { readChunk } from "../read-chunk.ts";
 
 interface Position {
   readonly partition: number;
@@ -42,7 +42,7 @@ export class JobReference {
     return this.#resolved?.kind === "pending" ? this.#resolved.receipt : undefined;
   }
 
-  /** The job's record, and its dead letter if the latest lookup has found one. */
+  /** The job's record. */
   get placed(): Job | undefined {
     return typeof this.#job === "object" ? this.#job : undefined;
   }
@@ -92,10 +92,10 @@ export class JobReference {
   }
 
   /** Reads the job's id from its record, unless it is known. The id stays unknown if the record cannot be read. */
-  async readId(): Promise<void> {
+  async readId({ letter }: Finding): Promise<void> {
     const job = this.#job;
     if (this.#jobId !== undefined || typeof job !== "object") return;
-    const { log, offset } = job.letter ?? job;
+    const { log, offset } = letter ?? job;
     if (offset >= log.stableOffset) return;
     const options = { readBytes: limits.headReadBytes, sender: this.#caller };
     const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
@@ -150,7 +150,7 @@ export function reportOf(
     ...(attempts > 0 && { attempts }),
     ...(error !== "" && { error }),
     ...(nextAttemptAtMs > 0 && { nextAttemptAtMs }),
-    ...(letter !== undefined && { letterOffset: letter.offset }),
+    ...(letter !== undefined && state === "dead" && { letterOffset: letter.offset }),
     ...(progress !== "" && { progress }),
   };
 }

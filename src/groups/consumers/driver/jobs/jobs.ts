@@ -21,10 +21,10 @@ import { detailsOf } from "./job-details.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobList } from "./job-list.ts";
 import type { JobQuery } from "./job-list.ts";
-import { JobView, keepsChanging } from "./job-lookup.ts";
+import { JobView, keepsChanging, withError } from "./job-lookup.ts";
 import type { Finding, JobCaller, Read } from "./job-lookup.ts";
 import { JobReference } from "./job-reference.ts";
-import type { LetterIndexes } from "./letter-index.ts";
+
 import * as jobLimits from "./limits.ts";
 
 /** A `waitFor` call that is blocked until one of its jobs may have ended. */
@@ -39,17 +39,16 @@ export class Jobs {
   readonly #host: JobHost;
   readonly #changes: JobChanges;
   readonly #pages = new Semaphore(jobLimits.concurrentPagesMax);
-  readonly #indexes: LetterIndexes;
+
   readonly #watched = new Shares(limits.watchedJobsMax);
   readonly #waits = new Set<Wait>();
   #cancelCheck: (() => void) | undefined;
   #ended: ProglogError | undefined;
 
-  constructor(host: JobHost, indexes: LetterIndexes) {
-    this.#indexes = indexes;
+  constructor(host: JobHost) {
     this.#host = host;
     this.#groups = host.groups;
-    this.#changes = new JobChanges(host, this.#indexes);
+    this.#changes = new JobChanges(host);
   }
 
   groupOf({ group, topic }: ConsumerKey): Group | undefined {
@@ -60,7 +59,7 @@ export class Jobs {
     return this.#watching(key, 1, caller, async () => {
       const job = new JobReference(this.#host, key.topic, position, caller);
       const [finding] = await this.#find(key, [job], caller);
-      await this.#readIds(key, [job]);
+      await this.#readIds(key, [job], [finding as Finding]);
       return job.report(finding as Finding);
     });
   }
@@ -107,8 +106,7 @@ export class Jobs {
 
   list(key: ConsumerKey, query: JobQuery, caller: JobCaller): Promise<JobPage> {
     const List = query.state === "finished" ? FinishedList : JobList;
-    const page = (): Promise<JobPage> =>
-      new List(this.#host, this.#indexes, key, query, caller).page();
+    const page = (): Promise<JobPage> => new List(this.#host, key, query, caller).page();
     return this.#watching(key, 1, caller, () => this.#pages.run(page, caller));
   }
 
@@ -128,12 +126,13 @@ export class Jobs {
     return this.#watching(key, positions.length, caller, async () => {
       const jobs = positions.map((each) => new JobReference(this.#host, key.topic, each, caller));
       for (;;) {
-        const findings = await this.#find(key, jobs, caller);
+        const findings = await this.#find(key, jobs, caller, false);
         for (const job of jobs) job.pin();
         const hasEnded = (index: number): boolean => findings[index]?.mayHaveEnded === undefined;
         await this.#readIds(
           key,
           jobs.filter((_, index) => hasEnded(index)),
+          findings.filter((_, index) => hasEnded(index)),
         );
         const ended = jobs.flatMap((job, index) =>
           hasEnded(index) ? { index, ...job.report(findings[index] as Finding) } : [],
@@ -172,10 +171,16 @@ export class Jobs {
     for (const { findings, end } of this.#waits) if (findings.some(mayHaveEnded)) end();
   }
 
-  /** Only a topic with a delayed topic can have ids. Other lookups are spared the read of the record. */
-  async #readIds({ topic }: ConsumerKey, jobs: readonly JobReference[]): Promise<void> {
-    const mayHaveIds = this.#host.delays.topics.find(topic) !== undefined;
-    for (const job of mayHaveIds ? jobs : []) await job.readId();
+  /** Lookups in a topic without ids are spared the read of the record. */
+  async #readIds(
+    { topic }: ConsumerKey,
+    jobs: readonly JobReference[],
+    findings: readonly Finding[],
+  ): Promise<void> {
+    const { core, deps } = this.#groups;
+    const mayHaveIds = core.ownerOf(deps.topics.named(topic)?.id ?? 0) !== undefined;
+    for (const [at, job] of (mayHaveIds ? jobs : []).entries())
+      await job.readId(findings[at] as Finding);
     // A deposed leader has closed its cache, so it would report the jobs without their ids.
     if (this.#ended !== undefined) throw this.#ended;
   }
@@ -202,19 +207,30 @@ export class Jobs {
     }
   }
 
+  /** Without `showsAll`, it reads only the errors of jobs that have ended. */
   async #find(
     key: ConsumerKey,
     jobs: readonly JobReference[],
     caller: JobCaller,
+    showsAll = true,
   ): Promise<Finding[]> {
     await Promise.all(jobs.filter(({ isStale }) => isStale).map((job) => job.resolve()));
     let found: (Finding | Read)[] = [];
     for (let pass = 0; pass < limits.jobLookupPassesMax; pass++) {
       found = await this.#host.whenCommitted(() => {
-        const view = new JobView(this.#groups, this.#indexes, key, caller);
+        const view = new JobView(this.#groups, key, caller);
         return jobs.map((job, at) => (typeof found[at] === "object" ? found[at] : job.look(view)));
       });
-      if (found.every((each) => typeof each === "object")) return found;
+      if (found.every((each) => typeof each === "object")) {
+        const findings: Finding[] = [];
+        for (const [at, each] of found.entries()) {
+          const isShown = showsAll || each.mayHaveEnded === undefined;
+          findings.push(
+            isShown ? await withError(this.#groups, each, jobs[at]?.placed, caller) : each,
+          );
+        }
+        return findings;
+      }
       for (const each of found) if (typeof each === "function") await each();
     }
     throw keepsChanging();

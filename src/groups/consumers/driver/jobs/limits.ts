@@ -26,9 +26,6 @@ export const finishedWindowGrowth = 8;
 export const finishedWindowRecordsMax = 512;
 export const finishedWindowBytesMax: number = 512 * KiB;
 
-/** The work that a redrive may spend on finding the unfinished letters. Looking at one letter is one step. */
-export const letterScanStepsMax = 8_192;
-
 /** The work of a bulk cancellation in one entry. Looking at one record or lane is one step. */
 export const cancelStepsPerEntry = 32_768;
 /** The number of chunks that a bulk cancellation reads between two entries. */

@@ -1,7 +1,13 @@
 /** Collects the jobs of one page, and keeps count of what was read for it. */
 import { rejected } from "#base";
-import type { JobReport, LeasedRecord, ListedJob, ListJobsRequest } from "#base";
-import type { ProglogError, RecordInput } from "#base";
+import type {
+  JobReport,
+  LeasedRecord,
+  ListedJob,
+  ListJobsRequest,
+  ProglogError,
+  RecordInput,
+} from "#base";
 import { indexAt } from "#groups/consumers/core";
 import type { Chunk } from "../chunk.ts";
 import { described, shown, shownBytes } from "./job-details.ts";
@@ -45,10 +51,12 @@ export class PageBuilder {
     return this.room === 0 || this.readBytes >= limits.pageReadBytesMax;
   }
 
-  matches({ jobId = "" }: JobReport, { key, value }: RecordInput): boolean {
+  matches(jobId: string | undefined, { key, value }: RecordInput): boolean {
     if (this.#search === "") return true;
     const has = (text: string): boolean => text.toLowerCase().includes(this.#search);
-    return has(jobId) || [key, value].some((bytes) => has(decoder.decode(bytes ?? undefined)));
+    return (
+      has(jobId ?? "") || [key, value].some((bytes) => has(decoder.decode(bytes ?? undefined)))
+    );
   }
 
   add(report: JobReport, record: RecordInput, isWhole: boolean): void {

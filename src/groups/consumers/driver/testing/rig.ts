@@ -51,11 +51,11 @@ export class Rig {
   open(options: Partial<ConsumersOptions> = {}): Consumers {
     return new Consumers({
       topics: this.topics,
-      deleteBefore: (offset, topic) =>
-        this.replica.retention.removeBefore({ topic, partition: 0 }, offset),
+      deleteBefore: (offset, topic, partition = 0) =>
+        this.replica.retention.removeBefore({ topic, partition }, offset),
       changeTopic: (change) => this.replica.appends.changeTopic({ ...change, isOfServer: true }),
       mayProduce: () => true,
-      mayListGroup: () => true,
+
       onLeaderChange: (listener) => this.replica.onChange(listener),
       isKafkaGroup: () => Promise.resolve(false),
       clock: this.clock,

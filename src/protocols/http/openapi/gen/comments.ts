@@ -634,6 +634,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "WorkSettings.lease_ms": "The duration of a lease, from 1 s to 1 h. Default: 30 s.",
   "WorkSettings.rate_per_second": "The rate limit in leased records per second, shared by all calls with this setting. At least 0.001.",
   "WorkSettings.group_concurrency": "The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as one.",
+  "WorkSettings.queue": "Marks the group as that of a queue. It then has the topic's job ids, and keeps its progress if it is deleted.",
   "WorkRequest.worker": "The worker's name, which must be the same in all its calls and unique in its group. If it is empty, each call counts as a separate worker. Workers whose names are equal up to their last \"#\" share a process.",
   "WorkRequest.request_id": "Identifies the call across retries. A retry returns the leases of the original call, and ends that call if it is still waiting. Leave it empty if you never retry the call.",
   "WorkRequest.results": "At most 1,000 results. They are applied in this order, before leases are chosen.",

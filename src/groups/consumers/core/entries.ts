@@ -1,0 +1,119 @@
+/** Turns the changes in memory into state records. */
+import { StateWriter } from "./codec.ts";
+import { isOpen } from "./lanes.ts";
+import { kindsOf, spansOf } from "./spans.ts";
+import { Changes } from "./state.ts";
+import type { Context, Group, Report } from "./state.ts";
+import { ROW_BYTES } from "./table/rows.ts";
+import { REWRITTEN } from "./table/table.ts";
+import { mark } from "./table/transitions.ts";
+
+/** The spans that a rewrite takes from a set at a time. */
+const SPANS_PER_STEP = 256;
+
+/** The state record that the driver must commit before it responds. */
+export interface StateEntry {
+  readonly record: Uint8Array;
+  /**
+   * Set if rows refer to other records of the entry. Call it once those have their offsets. It returns the record to
+   * store, which is longer only if that is the first entry of its cluster with a row.
+   */
+  readonly complete: (() => Uint8Array) | undefined;
+  readonly reports: ReadonlyMap<Group, Report>;
+}
+
+/** Encodes and clears the changes made since the previous call. The returned `record` can be empty. */
+export function takeEntry(context: Context): StateEntry {
+  const { changes, table } = context;
+  const { rows } = table;
+  context.changes = new Changes();
+  const writer = new StateWriter(1 + Math.ceil(Math.min(changes.bytes, 2 ** 22) / 2));
+  if (changes.marks?.includes("restart") === true) writer.mark("restart");
+  for (const id of changes.deleted) writer.deleted(id);
+  for (const group of changes.groups) if (!group.isDeleted) writer.group(group);
+  for (const [source, { isCleared, lanes, spans = [] }] of changes.sources) {
+    if (source.group.isDeleted) continue;
+    writer.source(source.group.id, source, isCleared);
+    for (const span of spans) writer.span(span);
+    for (const lane of lanes) {
+      lane.changedBytes = 0;
+      if (isOpen(lane)) writer.lane(lane);
+      else writer.closed(lane.key);
+    }
+  }
+  if (changes.hasClusters) writer.clusters(rows);
+  const unplaced = table.changed.length === 0 ? [] : writeRows(context, writer);
+  if (changes.marks?.includes("migrated") === true) writer.mark("migrated");
+  const record = writer.finish();
+  const { length } = rows.clusters;
+  const complete = (): Uint8Array => {
+    for (const { row, end } of unplaced) record.set(rows.encode(row, true), end - ROW_BYTES);
+    if (rows.clusters.length > length) writer.clusters(rows);
+    return writer.finish();
+  };
+  return { record, complete: unplaced.length > 0 ? complete : undefined, reports: changes.reports };
+}
+
+/** Returns the rows that wait for an offset, each with the position at which it ends in the record. */
+function writeRows({ table }: Context, writer: StateWriter): { row: number; end: number }[] {
+  const { rows, changed } = table;
+  const unplaced: { row: number; end: number }[] = [];
+  const restated: number[] = [];
+  table.changed = [];
+  for (const row of changed) {
+    if (rows.markOf(row) === REWRITTEN && rows.stateOf(row) !== "free") {
+      const isUnplaced = table.unplaced.has(row);
+      writer.row(rows, row, isUnplaced);
+      if (isUnplaced) unplaced.push({ row, end: writer.finish().length });
+    } else {
+      restated.push(row);
+    }
+    rows.setMark(row, 0);
+  }
+  if (restated.length === 0) return unplaced;
+  writer.states(rows, restated.length === 1 ? restated : Int32Array.from(restated).sort());
+  for (const row of restated) if (rows.stateOf(row) === "free") rows.releaseAround(row);
+  return unplaced;
+}
+
+/**
+ * Writes the complete state of all groups to the log again. Yields whenever the current entry reaches
+ * `rewriteStepBytes`. Once the last entry is committed, the state records from before the rewrite can be deleted.
+ */
+export function* rewrite(context: Context): Generator<void, void> {
+  const isFull = (): boolean => context.changes.bytes >= context.limits.rewriteStepBytes;
+  const { rows } = context.table;
+  if (rows.clusters.length > 1) context.changes.clusters(rows);
+  for (const group of [...context.groups.values()]) {
+    if (isFull()) yield;
+    if (group.isDeleted) continue;
+    context.changes.group(group);
+    for (const source of group.sources) {
+      for (const kind of kindsOf(source)) {
+        for (let from = 0; spansOf(source, kind).next(from) < Infinity;) {
+          for (const range of spansOf(source, kind).within(from, Infinity, SPANS_PER_STEP)) {
+            context.changes.span(source, { kind, isAdded: true, ...range });
+            from = range.to;
+          }
+          if (isFull()) yield;
+        }
+      }
+      for (const lane of [...source.lanes.values()]) {
+        if (isFull()) yield;
+        if (isOpen(lane)) context.changes.lane(lane);
+      }
+    }
+  }
+  for (let row = 0; row < rows.end; row++) {
+    if (isFull()) yield;
+    if (rows.stateOf(row) !== "free") mark({ rows, context }, row, REWRITTEN);
+  }
+}
+
+/** Drops the changes, because a rewrite is going to store everything. */
+export function dropChanges(context: Context): void {
+  const { table, changes } = context;
+  for (const { lanes } of changes.sources.values()) for (const lane of lanes) lane.changedBytes = 0;
+  for (const row of table.changed.splice(0)) table.rows.setMark(row, 0);
+  context.changes = new Changes();
+}

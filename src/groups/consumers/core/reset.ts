@@ -1,0 +1,131 @@
+/** Moves a group to other offsets, and hands a topic's ids from one group to another. */
+import { assert } from "#base";
+import type { ConsumerOrder } from "#base";
+import { close } from "./held-jobs.ts";
+import { hasFinished, lowestInLanes } from "./lanes.ts";
+import { dropLanes } from "./leases.ts";
+import { rangeOf } from "./ranges.ts";
+import { addSpan, removeSpan } from "./spans.ts";
+import type { Group, Source } from "./state.ts";
+import { byPlace, indexState } from "./table/indexes.ts";
+import { homeOf, positionOf } from "./table/queries.ts";
+import { GROUP_ID, HAS_LETTER, HAS_NAME, isHeld, isUnfinished, KEY_HASH } from "./table/rows.ts";
+import type { RowState } from "./table/rows.ts";
+import { anonymize, end, evict, free, keepOutcome, replay, transfer } from "./table/transitions.ts";
+
+/**
+ * Moves the given sources to new cursors. The jobs from there on run again, and the unfinished ones before are skipped.
+ * The new epoch invalidates all lease tokens. `restartOf` returns a source's lowest unfinished record that still exists.
+ */
+export function reset(
+  group: Group,
+  cursors: ReadonlyMap<Source, number>,
+  { order, epoch }: { readonly order: ConsumerOrder; readonly epoch: number },
+  restartOf: (source: Source) => number,
+): void {
+  assert(group.leaseCount === 0, "a group with leases is not reset");
+  for (const { lanes } of group.sources) {
+    for (const lane of lanes.values()) if (lane.isHeld) close(lane);
+  }
+  for (const source of group.partitions) {
+    const cursor = cursors.get(source);
+    if (cursor !== undefined) move(source, cursor, true);
+    // The ordering mode determines which lane a record belongs to, so the lanes must be rebuilt.
+    else if (order !== group.order) move(source, restartOf(source), false);
+  }
+  const held = order === group.order ? [] : group.sources.flatMap((each) => each.held.values());
+  for (const row of held) indexState(group, row, -1);
+  group.order = order;
+  held.sort((row, other) => byPlace(group.rows, row, other));
+  for (const row of held) indexState(group, row, 1);
+  group.epoch = epoch;
+  group.context.changes.group(group);
+}
+
+/** With `isChosen`, the cursor is an operator's, which also brings back the cancelled records after it. */
+function move(source: Source, cursor: number, isChosen: boolean): void {
+  const { group, cancelled } = source;
+  const { rows } = group;
+  const later = { from: cursor, to: Infinity };
+  addSpan(source, "forgotten", {
+    from: Math.min(source.cursor, lowestInLanes(source)),
+    to: cursor,
+  });
+  removeSpan(source, "forgotten", later);
+  if (isChosen) removeSpan(source, "cancelled", later);
+  dropLanes(source);
+  source.cursor = cursor;
+  source.copiedBelow = 0;
+  for (const row of source.rows.values()) {
+    const offset = positionOf(group, row);
+    if (offset >= cursor) {
+      if (!cancelled.has(offset)) replay(group, row);
+    } else if (isChosen && isUnfinished(rows.stateOf(row)) && !rows.has(row, HAS_LETTER)) {
+      end(group, row, "skipped");
+    }
+  }
+}
+
+/** Frees all rows of a group that is being deleted, and has no lanes. */
+export function freeRows(group: Group): void {
+  for (const row of rowsOf(group)) free(group, row);
+}
+
+/** Skips all unfinished jobs, and forgets all ids. Only a test server does that. */
+export function clearRows(group: Group): void {
+  const { rows, forgottenAddedMs } = group;
+  for (const row of rowsOf(group)) {
+    if (isHeld(rows.stateOf(row))) end(group, row, "skipped");
+    evict(group, row);
+  }
+  // Otherwise retries of calls would be rejected until the manual clock moves.
+  group.forgottenAddedMs = forgottenAddedMs;
+}
+
+/**
+ * Makes `to` the owner of the topic's ids. Each id takes the state that its job has in `to`, which must cover the same
+ * partitions. If `to` has a row of its own for a job, that job's id is forgotten.
+ */
+export function transferIds(from: Group, to: Group): void {
+  const { rows, context } = from;
+  for (const row of rowsOf(from)) {
+    if (!rows.has(row, HAS_NAME)) continue;
+    const state = stateIn(to, row);
+    const position = positionOf(from, row);
+    const isTaken = position >= 0 && homeOf(to, row).rows.get(position) !== undefined;
+    // A group that stays needs the rows of its held jobs.
+    if (!from.isDeleted && isHeld(rows.stateOf(row))) {
+      anonymize(from, row);
+      continue;
+    }
+    if (!from.isDeleted) keepOutcome(from, row);
+    if (state === undefined || isTaken) free(from, row);
+    else transfer(from, row, to, state);
+  }
+  to.forgottenAddedMs = from.forgottenAddedMs;
+  to.forgottenIndex = from.forgottenIndex;
+  from.ownsIds = false;
+
+  context.changes.groupValue(from);
+}
+
+/** Undefined if the group cannot tell. */
+function stateIn(group: Group, row: number): RowState | undefined {
+  const { rows } = group;
+  const state = rows.stateOf(row);
+  const position = positionOf(group, row);
+  if (position < 0) return state;
+  const source = homeOf(group, row);
+  if (source.cancelled.has(position)) return "cancelled";
+  if (!hasFinished(source, rangeOf(position), rows.get(row, KEY_HASH))) return "queued";
+  if (!source.forgotten.has(position) || state === "finished") return "finished";
+  return state === "queued" ? "skipped" : undefined;
+}
+
+function rowsOf({ id, rows, rowCount }: Group): number[] {
+  const found: number[] = [];
+  for (let row = 0; found.length < rowCount && row < rows.end; row++) {
+    if (rows.stateOf(row) !== "free" && rows.get(row, GROUP_ID) === id) found.push(row);
+  }
+  return found;
+}

@@ -1,0 +1,70 @@
+/** The rows of all groups, with the indexes that they share, and the rows that the next entry must store. */
+import { Shares } from "#base";
+import { RowHash } from "./row-hash.ts";
+import {
+  GROUP_ID,
+  IS_NEWEST,
+  KEY_CHAIN,
+  NAME_CHAIN,
+  NAME_WORD,
+  PARTITION,
+  type Rows,
+  TICKET,
+} from "./rows.ts";
+
+/**
+ * The unfinished rows of one topic, and of one authenticated client's groups, may take this many times the room that
+ * remains free. The second is higher, so that a client's full topic leaves room for its other topics.
+ */
+const TOPIC_SHARE_OF_FREE = 7;
+const OWNER_SHARE_OF_FREE = 15;
+
+/** How much of a changed row the next entry stores: what `Rows.restate` sets, or all of it. */
+export const RESTATED = 1;
+export const REWRITTEN = 2;
+
+export class Table {
+  readonly rows: Rows;
+  readonly rowsMax: number;
+  /** The newest job of each id by its name, and the other named rows by their name and ticket. */
+  readonly names: RowHash;
+  /** The first held row of each key. */
+  readonly keys: RowHash;
+  readonly byTopic: Shares;
+  readonly byOwner: Shares;
+  /** The rows with a mark. */
+  changed: number[] = [];
+  /** The rows whose record or letter is in the next entry, each with the function that takes its offset. */
+  readonly unplaced: Map<number, unknown> = new Map();
+  /** The errors that are not in `HELD_TOPIC` yet, by row. */
+  readonly errors: Map<number, string> = new Map();
+  /** The number of errors and copies in `HELD_TOPIC` that rows refer to. */
+  heldRecords = 0;
+  /** The `TIME_MS` of the latest redriven row. */
+  lastRedrive = 0;
+
+  constructor(rows: Rows, rowsMax: number, seed: number, keyOf: (row: number) => number) {
+    const nameHash = (row: number): number =>
+      hashOfName(
+        rows.get(row, GROUP_ID),
+        rows.get(row, NAME_WORD),
+        rows.has(row, IS_NEWEST) ? 0 : rows.get(row, TICKET),
+      );
+    const keyHash = (row: number): number =>
+      hashOfKey(rows.get(row, GROUP_ID), rows.get(row, PARTITION), keyOf(row));
+    this.rows = rows;
+    this.rowsMax = rowsMax;
+    this.names = new RowHash(rows, NAME_CHAIN, nameHash, seed);
+    this.keys = new RowHash(rows, KEY_CHAIN, keyHash, seed);
+    this.byTopic = new Shares(rowsMax, TOPIC_SHARE_OF_FREE);
+    this.byOwner = new Shares(rowsMax, OWNER_SHARE_OF_FREE);
+  }
+}
+
+export function hashOfName(groupId: number, word: number, ticket: number): number {
+  return (word ^ ticket) + Math.imul(groupId, 0x85ebca6b);
+}
+
+export function hashOfKey(groupId: number, partition: number, key: number): number {
+  return (key | 0) + Math.imul(groupId, 0x85ebca6b) + Math.imul(partition, 0xc2b2ae35);
+}

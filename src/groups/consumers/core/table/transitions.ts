@@ -1,0 +1,442 @@
+/**
+ * The only file that changes rows. Each transition checks the state that it starts from, keeps the indexes in step, and
+ * marks the row for the entry that is being built. `docs/internals/jobs.md` has the diagram and the invariants.
+ */
+import { assert } from "#base";
+import type { EntryId } from "#base";
+import { rangeOf } from "../ranges.ts";
+import { NO_KEY } from "../records.ts";
+import { addSpan, removeSpan } from "../spans.ts";
+import type { Group, Lane, Source } from "../state.ts";
+import {
+  countHeldRecords,
+  indexAll,
+  indexName,
+  indexOffset,
+  indexRevived,
+  indexState,
+  isNewer,
+  schedule,
+  unschedule,
+} from "./indexes.ts";
+import { homeOf, type JobName, laneOfRow, newestWith, positionOf, rowOfHead } from "./queries.ts";
+import * as field from "./rows.ts";
+import { isHeld, isUnfinished, NO_ROW, type RowState } from "./rows.ts";
+import { RESTATED, REWRITTEN } from "./table.ts";
+
+/** The key and the framing of a record in `HELD_TOPIC`. */
+const HELD_RECORD_BYTES = 64;
+
+export type EndedState = "finished" | "cancelled" | "deleted" | "skipped" | "discarded";
+
+export interface Naming extends JobName {
+  /** False if the name is that of a pending record. Such a row only lets a receipt follow its job. */
+  readonly hasId: boolean;
+  readonly hasToken: boolean;
+}
+
+/** Where the log has put a job's record, pending record or dead letter. */
+export interface Placement {
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly entry: EntryId;
+}
+
+/** Call it when the log has assigned the offset, before the entry's state record is completed. */
+export type Place = (placement: Placement) => void;
+
+/** What a dead letter says about a job that has no row. */
+export interface Letter {
+  readonly offset: number;
+  readonly partition: number;
+  /** The offset of the job's record, or -1 if the letter belongs to no job of this group. */
+  readonly position: number;
+  readonly keyHash: number;
+}
+
+/** A new job, which `delay`, `append` or `end` must take up next. */
+export function add(
+  group: Group,
+  naming: Naming,
+  addedMs: number,
+  wasDelayed = false,
+  isNewest = true,
+): number {
+  const { rows } = group;
+  const row = rows.allocate("delayed");
+  rows.set(row, field.GROUP_ID, group.id);
+  rows.flag(row, field.WAS_DELAYED, wasDelayed);
+  setName(group, row, naming, addedMs, isNewest);
+  indexAll(group, row, 1);
+  return row;
+}
+
+/** The job waits in a pending record, which may replace an earlier one. */
+export function delay(group: Group, row: number, partition: number, atMs: number): Place {
+  const { rows } = group;
+  expect(group, row, "delayed");
+  indexOffset(group, row, -1);
+  rows.set(row, field.OFFSET, -1);
+  rows.set(row, field.PARTITION, partition);
+  rows.set(row, field.TIME_MS, atMs);
+  rows.flag(row, field.WAS_DELAYED);
+  return placeRecord(group, row);
+}
+
+/** The job's record is appended to its topic. */
+export function append(group: Group, row: number, partition: number, keyHash: number): Place {
+  const { rows } = group;
+  expect(group, row, "delayed");
+  // A job with an id counts as unfinished before and after.
+  const isFollowed = !rows.has(row, field.HAS_ID);
+  indexOffset(group, row, -1);
+  if (isFollowed) indexState(group, row, -1);
+  rows.setState(row, "queued");
+  rows.flag(row, field.IS_APPENDED);
+  rows.set(row, field.OFFSET, -1);
+  rows.set(row, field.PARTITION, partition);
+  rows.set(row, field.KEY_HASH, keyHash);
+  rows.set(row, field.TIME_MS, rows.get(row, field.TIME_MS) || rows.get(row, field.ADDED_MS));
+  if (isFollowed) indexState(group, row, 1);
+  return placeRecord(group, row);
+}
+
+/** Notes the error of the lane's first record. The driver stores the text, and then calls `storeError`. */
+export function fail(lane: Lane, error: string): void {
+  const { group } = lane.source;
+  const row = rowFor(lane);
+  group.context.table.errors.set(row, error);
+  group.context.changes.attachedBytes += HELD_RECORD_BYTES + 3 * error.length;
+  mark(group, row, REWRITTEN);
+}
+
+/** The lane's first record starts to wait outside its lane. Call `finish` with `held` next. */
+export function hold(lane: Lane, state: "retrying" | "postponed", atMs: number): void {
+  const { source, from } = lane;
+  const { group } = source;
+  const { rows, heldCounts } = group;
+  const row = rowFor(lane);
+  const before = rows.stateOf(row);
+  assert(isHeld(before) === (lane.row === row), "a held job runs in a lane of its own");
+  lane.row = NO_ROW;
+  if (!isHeld(before)) indexState(group, row, -1);
+  rows.setState(row, state);
+  rows.set(row, field.TIME_MS, Math.max(0, atMs));
+  rows.set(row, field.STARTED_MS, lane.sinceMs);
+  rows.set(row, field.FAILURES, lane.failures);
+  rows.set(row, field.EXPIRIES, lane.expiries);
+  rows.set(row, field.EXPIRED_PROBES, lane.expiredProbes);
+  rows.flag(row, field.IS_SUSPECT, lane.isSuspect && lane.expiredProbes > 0);
+  if (isHeld(before)) {
+    heldCounts[before] -= 1;
+    heldCounts[state] += 1;
+    schedule(group, row);
+  } else {
+    rows.set(row, field.PLACE, from);
+    indexState(group, row, 1);
+  }
+  // The record may have been deleted or erased while its handler ran.
+  source.suspects.add({ from, to: from + 1 });
+  mark(group, row, REWRITTEN);
+}
+
+/** Ends the wait of a retrying or postponed job. Returns false if it is due anyway. */
+export function hasten(group: Group, row: number): boolean {
+  const { rows, context } = group;
+  const state = rows.stateOf(row);
+  if (state !== "retrying" && state !== "postponed") return false;
+  if (rows.get(row, field.TIME_MS) <= context.wallMs || laneOfRow(group, row)) return false;
+  unschedule(group, row);
+  rows.set(row, field.TIME_MS, context.wallMs);
+  schedule(group, row);
+  mark(group, row, REWRITTEN);
+  return true;
+}
+
+/** The dead letter of the lane's first record is appended. Call `finish` with `dead` next. */
+export function die(lane: Lane, keyHash: number): Place {
+  const { group } = lane.source;
+  const row = rowFor(lane);
+  lane.row = NO_ROW;
+  return bury(group, row, keyHash, lane.failures + lane.expiries);
+}
+
+export function bury(group: Group, row: number, keyHash: number, attempts: number): Place {
+  const { rows, context } = group;
+  restate(group, row, "dead", context.wallMs);
+  rows.flag(row, field.HAS_LETTER);
+  rows.set(row, field.FAILURES, attempts);
+  // A letter omits a very long key.
+  if (!rows.has(row, field.HAS_NAME)) rows.set(row, field.KEY_HASH, keyHash);
+  return placing(group, row, ({ offset }) => {
+    rows.set(row, field.CONTENT, offset);
+    if (rows.stateOf(row) === "dead") group.dead.rows.set(offset, row);
+  });
+}
+
+/** Makes a row for the job at a position, or for one that is known only by its dead letter. */
+export function adopt(
+  group: Group,
+  { partition, position, keyHash }: Omit<Letter, "offset">,
+): number {
+  const { rows, context } = group;
+  const row = rows.allocate("queued");
+  rows.set(row, field.GROUP_ID, group.id);
+  rows.flag(row, field.IS_APPENDED);
+  rows.set(row, field.PARTITION, partition);
+  rows.set(row, field.OFFSET, position);
+  rows.set(row, field.KEY_HASH, keyHash);
+  rows.set(row, field.ADDED_MS, context.wallMs);
+  rows.set(row, field.TIME_MS, context.wallMs);
+  indexAll(group, row, 1);
+  mark(group, row, REWRITTEN);
+  return row;
+}
+
+/** Gives a job that is known only by its dead letter its id back. */
+export function nameFromLetter(
+  group: Group,
+  row: number,
+  naming: Naming,
+  letter: Omit<Placement, "offset">,
+): void {
+  const { rows, context } = group;
+  expect(group, row, "queued");
+  const addedMs = Math.min(Math.max(0, letter.timestampMs), context.wallMs);
+  rows.set(row, field.ADDED_MS, addedMs);
+  const newest = newestWith(group, naming.key);
+  indexState(group, row, -1);
+  setName(group, row, naming, addedMs, newest === NO_ROW || isNewer(rows, row, newest));
+  indexState(group, row, 1);
+  indexName(group, row, 1);
+  setReceipt(group, row, letter);
+}
+
+/** A dead job joins the queue again, behind its partition's records below `place`. */
+export function redrive(group: Group, row: number, place: number): void {
+  const { rows, context } = group;
+  expect(group, row, "dead");
+  const isNameFree = rows.has(row, field.HAS_ID) && newestWith(group, rows.nameOf(row)) === NO_ROW;
+  if (isNameFree) setNewest(group, row, true);
+  indexState(group, row, -1);
+  rows.setState(row, "redriven");
+  rows.set(row, field.TIME_MS, ++context.table.lastRedrive);
+  rows.set(row, field.PLACE, place);
+  rows.set(row, field.FAILURES, 0);
+  indexState(group, row, 1);
+  const position = positionOf(group, row);
+  if (position >= 0) removeSpan(homeOf(group, row), "forgotten", rangeOf(position));
+  mark(group, row, REWRITTEN);
+}
+
+/**
+ * Ends a job. If it has no name and the spans can tell its state, its row is freed. A cancelled job must be in a span.
+ * The late result of an expired lease can still finish a job whose record was deleted.
+ */
+export function end(group: Group, row: number, state: EndedState): void {
+  const { rows, context } = group;
+  const before = rows.stateOf(row);
+  const isAllowed = isUnfinished(before) || before === "dead" || state === "finished";
+  assert(isAllowed && (state !== "discarded" || before === "dead"), "a job ends once");
+  assert(!isHeld(before) || laneOfRow(group, row) === undefined, "a job ends outside its lane");
+  const needsRow = rows.has(row, field.HAS_NAME) || (state !== "finished" && state !== "cancelled");
+  restate(group, row, needsRow ? state : "free", context.wallMs);
+}
+
+/** A reset makes the job run again from its record. */
+export function replay(group: Group, row: number): void {
+  const { rows, context } = group;
+  if (rows.stateOf(row) === "queued" && rows.get(row, field.ERROR) < 0) return;
+  restate(group, row, rows.has(row, field.HAS_NAME) ? "queued" : "free", context.wallMs);
+}
+
+/** Frees a row that is not held. */
+export function evict(group: Group, row: number): void {
+  assert(!isHeld(group.rows.stateOf(row)), "a held job keeps its row");
+  keepOutcome(group, row);
+  free(group, row);
+}
+
+/** Call it before a row leaves its group. Without a span, lookups would assume that the job has finished. */
+export function keepOutcome(group: Group, row: number): void {
+  const state = group.rows.stateOf(row);
+  const position = positionOf(group, row);
+  if (position < 0 || state === "queued" || state === "finished" || state === "cancelled") return;
+  addSpan(homeOf(group, row), "forgotten", rangeOf(position));
+}
+
+/** Frees a row whose job no lookup of this group can ask about, except by its offset or through another row. */
+export function free(group: Group, row: number, isForgotten = true): void {
+  if (isForgotten) noteForgotten(group, row);
+  restate(group, row, "free", 0);
+}
+
+/** Removes the name of a held job, for example because its record was erased while its handler runs. */
+export function anonymize(group: Group, row: number): void {
+  const { rows } = group;
+  noteForgotten(group, row);
+  indexRevived(group, row, -1);
+  indexName(group, row, -1);
+  rows.setName(row, new Uint8Array(field.NAME_BYTES));
+  for (const flag of [field.HAS_NAME, field.HAS_ID, field.IS_NEWEST]) rows.flag(row, flag, false);
+  mark(group, row, REWRITTEN);
+}
+
+/** Moves a named row to the group that takes over the topic's ids. */
+export function transfer(from: Group, row: number, to: Group, state: RowState): void {
+  const { rows, context } = from;
+  assert(!isHeld(state) && state !== "dead", "attempts belong to the group that made them");
+  indexAll(from, row, -1);
+  context.table.errors.delete(row);
+  const timeMs = rows.stateOf(row) === state ? rows.get(row, field.TIME_MS) : context.wallMs;
+  rows.restate(row, to.id, state, timeMs);
+  indexAll(to, row, 1);
+  mark(to, row, RESTATED);
+}
+
+/** Points the row at its error in `HELD_TOPIC`, or with -1 at none. */
+export function storeError(group: Group, row: number, offset: number): void {
+  pointAt(group, row, field.ERROR, offset);
+}
+
+/** Points a held row at the copy of its record in `HELD_TOPIC`. Retention may then delete the original. */
+export function storeCopy(group: Group, row: number, offset: number): void {
+  const { rows } = group;
+  assert(
+    isHeld(rows.stateOf(row)) && !rows.has(row, field.HAS_LETTER),
+    "only held jobs are copied",
+  );
+  pointAt(group, row, field.CONTENT, offset);
+}
+
+/** Marks the row to be stored in the next entry. */
+export function mark(
+  { rows, context }: Pick<Group, "rows" | "context">,
+  row: number,
+  how: number,
+): void {
+  const before = rows.markOf(row);
+  if (before >= how) return;
+  if (before === 0) context.table.changed.push(row);
+  rows.setMark(row, how);
+  context.changes.row(how === REWRITTEN);
+}
+
+/** The row must not be in any index. */
+function setName(
+  group: Group,
+  row: number,
+  naming: Naming,
+  addedMs: number,
+  isNewest: boolean,
+): void {
+  const { rows } = group;
+  const { key, ticket, hasId, hasToken } = naming;
+  const previous = hasId && isNewest ? newestWith(group, key) : NO_ROW;
+  if (previous !== NO_ROW) setNewest(group, previous, false);
+  rows.setName(row, key);
+  rows.set(row, field.TICKET, ticket);
+  rows.set(row, field.ADDED_MS, addedMs);
+  rows.flag(row, field.HAS_NAME);
+  rows.flag(row, field.HAS_ID, hasId);
+  rows.flag(row, field.HAS_TOKEN, hasToken);
+  rows.flag(row, field.IS_NEWEST, hasId && isNewest);
+  mark(group, row, REWRITTEN);
+}
+
+function setReceipt(
+  { rows, context }: Group,
+  row: number,
+  { timestampMs, entry }: Omit<Placement, "offset">,
+): void {
+  context.storeCluster(entry.cluster);
+  rows.set(row, field.TIMESTAMP_MS, timestampMs);
+  rows.setEntry(row, entry);
+}
+
+function rowFor(lane: Lane): number {
+  const row = rowOfHead(lane);
+  if (row !== NO_ROW) return row;
+  const { source, from: position, key } = lane;
+  const { group, partition } = source;
+  const keyHash = group.order === "key" && key >= 0 ? key : NO_KEY;
+  return adopt(group, { partition, position, keyHash });
+}
+
+function restate(group: Group, row: number, state: RowState, timeMs: number): void {
+  const { rows, context } = group;
+  if (state === "free") indexAll(group, row, -1);
+  else indexState(group, row, -1);
+  if (state === "free") context.table.unplaced.delete(row);
+  if (context.table.errors.size > 0) context.table.errors.delete(row);
+  rows.restate(row, group.id, state, timeMs);
+  if (state !== "free") indexState(group, row, 1);
+  mark(group, row, state === "dead" ? REWRITTEN : RESTATED);
+}
+
+function setNewest(group: Group, row: number, isNewest: boolean): void {
+  indexRevived(group, row, -1);
+  indexName(group, row, -1);
+  group.rows.flag(row, field.IS_NEWEST, isNewest);
+  indexName(group, row, 1);
+  indexRevived(group, row, 1);
+  mark(group, row, REWRITTEN);
+}
+
+function pointAt(group: Group, row: number, pointer: field.Field, offset: number): void {
+  countHeldRecords(group, row, -1);
+  group.rows.set(row, pointer, offset);
+  countHeldRecords(group, row, 1);
+  mark(group, row, REWRITTEN);
+}
+
+function placeRecord(first: Group, row: number): Place {
+  const { rows, context } = first;
+  return placing(first, row, (placement) => {
+    // The same entry may have given the ids to another group.
+    const group = context.groupOf(row);
+    // An offset breaks ties in heaps, so it must not change while the row is in one.
+    const isInHeap = !rows.has(row, field.HAS_ID) || !isUnfinished(rows.stateOf(row));
+    if (isInHeap) indexState(group, row, -1);
+    rows.set(row, field.OFFSET, placement.offset);
+    setReceipt(group, row, placement);
+    indexOffset(group, row, 1);
+    if (isInHeap) indexState(group, row, 1);
+  });
+}
+
+/** The returned function does nothing if the same entry has freed the row, or has given it another record. */
+function placing(group: Group, row: number, place: Place): Place {
+  const { unplaced } = group.context.table;
+  unplaced.set(row, place);
+  mark(group, row, REWRITTEN);
+  return (placement) => {
+    if (unplaced.get(row) === place && unplaced.delete(row)) place(placement);
+  };
+}
+
+function noteForgotten(group: Group, row: number): void {
+  const { rows, context } = group;
+  if (!rows.has(row, field.HAS_NAME)) return;
+  const addedMs = rows.has(row, field.HAS_TOKEN) ? rows.get(row, field.ADDED_MS) : 0;
+  const index = rows.has(row, field.WAS_DELAYED) ? rows.entryOf(row).index : 0;
+  if (addedMs <= group.forgottenAddedMs && index <= group.forgottenIndex) return;
+  group.forgottenAddedMs = Math.max(group.forgottenAddedMs, addedMs);
+  group.forgottenIndex = Math.max(group.forgottenIndex, index);
+  context.changes.groupValue(group);
+}
+
+function expect({ rows }: Group, row: number, state: RowState): void {
+  assert(rows.stateOf(row) === state, "the transition starts from the state of the job");
+}
+
+/** Ends the queued jobs in [`from`, `to`) that have a row. */
+export function endQueued(source: Source, from: number, to: number, state: EndedState): void {
+  const { group } = source;
+  if (source.rows.size === 0) return;
+  for (const row of source.rows.values(from, to)) {
+    const before = group.rows.stateOf(row);
+    if (before === "queued" || (before === "deleted" && state === "finished"))
+      end(group, row, state);
+  }
+}

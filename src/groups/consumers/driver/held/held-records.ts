@@ -1,0 +1,163 @@
+/**
+ * `HELD_TOPIC` has what is too large for a row: the latest error of each unfinished job, and copies of jobs that have
+ * waited for long. Rows point at these records by offset. Each record's key is the position of its job, so that an
+ * erasure finds it. `held-cleaner.ts` deletes the records that no row points at.
+ */
+import { HELD_TOPIC, isInternalName } from "#base";
+import type { LeasedRecord, RecordInput, Sharer } from "#base";
+import { copyOf, field, offsetOf, sourceOf, transitions } from "#groups/consumers/core";
+import type { Context, Found, Group } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { Attachment, Attachments } from "../attachments.ts";
+import { GONE } from "../chunk.ts";
+import { keyOfPosition, positionIn } from "./record-position.ts";
+import { isErasedIn } from "../gone-heads.ts";
+import { readChunk } from "../read-chunk.ts";
+import * as limits from "../limits.ts";
+import type { Dependencies } from "../options.ts";
+import type { RecordCache } from "../record-cache.ts";
+
+/** The errors that one entry stores beyond those that it has reserved room for. Only a migration has such errors. */
+const EXTRA_ERROR_BYTES_MAX = 256 * 1024;
+
+/** Where an error is stored. It stays valid after the row has changed. */
+export interface ErrorPointer {
+  readonly offset: number;
+  readonly key: Uint8Array;
+}
+
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+export class HeldRecords {
+  readonly #deps: Dependencies;
+  readonly #cache: RecordCache;
+  readonly #context: Context;
+  /** The offset of the next record, including those of the entry in flight. */
+  #next = { topicId: 0, offset: 0 };
+
+  constructor(deps: Dependencies, cache: RecordCache, context: Context) {
+    this.#deps = deps;
+    this.#cache = cache;
+    this.#context = context;
+  }
+
+  get log(): PartitionReader | undefined {
+    const { topics } = this.#deps;
+    return this.#isNameFree ? topics.partition({ topic: HELD_TOPIC, partition: 0 }) : undefined;
+  }
+
+  /** False if a user's topic from release 0.9.0 or earlier has the name. Errors are then not kept. */
+  get #isNameFree(): boolean {
+    return isInternalName(HELD_TOPIC, this.#deps.topics);
+  }
+
+  attachmentOf(record: RecordInput): Attachment {
+    return { topic: HELD_TOPIC, partition: 0, create: true, record, isUpkeep: true };
+  }
+
+  /** Whether records can be added to the entry that is being built. */
+  get isWritable(): boolean {
+    return this.#isNameFree && this.#deps.topics.isChanging?.(HELD_TOPIC) !== true;
+  }
+
+  /** Adds a record to the entry, and returns its offset. Only the leader writes to the topic, one entry at a time. */
+  add(entry: Attachments, attachment: Attachment): number {
+    const { topicId = 0, highWatermark = 0 } = this.log ?? {};
+    if (topicId !== this.#next.topicId || highWatermark > this.#next.offset) {
+      this.#next = { topicId, offset: highWatermark };
+    }
+    entry.add([attachment]);
+    return this.#next.offset++;
+  }
+
+  /** Adds the new errors to the entry. An error is not stored if its record was erased while the handler ran. */
+  storeErrors(entry: Attachments): void {
+    const { table, changes } = this.#context;
+    const endBytes = 2 * changes.attachedBytes + EXTRA_ERROR_BYTES_MAX;
+    for (const [row, text] of table.errors) {
+      if (changes.attachedBytes >= endBytes) return;
+      table.errors.delete(row);
+      const group = this.#context.groupOf(row);
+      const isKept =
+        text !== "" &&
+        this.isWritable &&
+        !isErasedIn(this.#deps.topics, sourceOf(group, row), offsetOf(group, row));
+      const record = { key: keyOfRow(group, row), value: Buffer.from(text) };
+      transitions.storeError(group, row, isKept ? this.add(entry, this.attachmentOf(record)) : -1);
+    }
+  }
+
+  /** The row's latest error, or where to read it. */
+  errorOf(group: Group, row: number): string | ErrorPointer {
+    if (isErasedIn(this.#deps.topics, sourceOf(group, row), offsetOf(group, row))) return "";
+    const offset = group.rows.get(row, field.ERROR);
+    const pending = this.#context.table.errors.get(row);
+    return pending ?? (offset < 0 ? "" : { offset, key: keyOfRow(group, row) });
+  }
+
+  /** Returns undefined if the error is not in memory. */
+  peek(error: string | ErrorPointer): string | undefined {
+    const { log } = this;
+    if (typeof error === "string") return error;
+    if (log === undefined || !isStored(log, error.offset)) return "";
+    const found = this.#cache.peek(log, error.offset)?.recordAt(error.offset);
+    return found && textOf(found, error.key);
+  }
+
+  /** An error that cannot be read counts as empty, because the job's state does not depend on it. */
+  async read(error: string | ErrorPointer, sender: Sharer): Promise<string> {
+    const known = this.peek(error);
+    if (known !== undefined) return known;
+    const { offset, key } = error as ErrorPointer;
+    const options = { readBytes: limits.headReadBytes, sender };
+    const chunk = await readChunk(this.#cache, this.log as PartitionReader, offset, options).catch(
+      (caught: unknown) => void failureOf(caught),
+    );
+    return textOf(chunk?.recordAt(offset) ?? GONE, key);
+  }
+}
+
+export function isStored(log: PartitionReader, offset: number): boolean {
+  return offset >= log.lowestOffset && offset < log.highWatermark && !log.isErased(offset);
+}
+
+function keyOfRow(group: Group, row: number): Uint8Array {
+  return keyOfPosition(positionIn(sourceOf(group, row), offsetOf(group, row)));
+}
+
+/** The key shows whether the offset still has the row's record. It does not if an operator has deleted the topic. */
+function recordIn(found: Found, key: Uint8Array): LeasedRecord | undefined {
+  const record = found.kind === "record" ? found.record : undefined;
+  return record?.key && Buffer.compare(record.key, key) === 0 ? record : undefined;
+}
+
+export function textOf(found: Found, key: Uint8Array): string {
+  return decoder.decode(recordIn(found, key)?.value ?? undefined);
+}
+
+/** The job's key moves to the first header, and its term to the second. */
+export function encodeCopy(group: Group, row: number, record: LeasedRecord): RecordInput {
+  const { key, value, term, timestampMs } = record;
+  const origin = { key: "origin", value: Buffer.from(`${term} ${timestampMs}`) };
+  const headers = [{ key: "key", value: key }, origin, ...record.headers];
+  return { key: keyOfRow(group, row), value, headers };
+}
+
+/** Reverses `encodeCopy`. `found` is the record at `copyOf` the row. */
+export function decodeCopy(group: Group, row: number, found: Found): Found {
+  if (found.kind === "unreadable") return found;
+  const copy = copyOf(group, row) < 0 ? undefined : recordIn(found, keyOfRow(group, row));
+  const [first, second, ...headers] = copy?.headers ?? [];
+  if (found.kind !== "record" || second === undefined) return GONE;
+  const [term = 0, timestampMs = 0] = decoder
+    .decode(second.value ?? undefined)
+    .split(" ")
+    .map(Number);
+  const { value } = found.record;
+  const offset = offsetOf(group, row);
+  return {
+    ...found,
+    record: { offset, term, timestampMs, key: first?.value ?? null, value, headers },
+  };
+}
