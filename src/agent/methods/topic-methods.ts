@@ -10,7 +10,7 @@ import { partitionOf, topicOf } from "./request-fields.ts";
 
 export function topicMethods(
   replica: Replica,
-  consumers: Pick<Consumers, "ensureDeadTopic">,
+  consumers: Pick<Consumers, "ensureDeadTopic" | "dropCopies">,
 ): SomeHandlers {
   return {
     CreateTopic: (request) => changeTopic(replica, "create", request),
@@ -20,13 +20,19 @@ export function topicMethods(
     },
     TruncateTopic: async ({ name }, _access, signal) => {
       const ends = await replica.retention.truncateTopic(name, signal);
+      await consumers.dropCopies(name, new Map(ends.entries()));
       return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };
     },
     SetRetention: async (request) => {
       await consumers.ensureDeadTopic(partitionOf(request).topic);
       return setRetention(replica, request);
     },
-    DeleteBefore: (request) => deleteBefore(replica, request),
+    DeleteBefore: async (request) => {
+      const response = await deleteBefore(replica, request);
+      const { topic, partition } = partitionOf(request);
+      await consumers.dropCopies(topic, new Map([[partition, request.offset]]));
+      return response;
+    },
   };
 }
 

@@ -8,10 +8,17 @@ import { rangeOf } from "./ranges.ts";
 import { addSpan, removeSpan } from "./spans.ts";
 import type { Group, Source } from "./state.ts";
 import { byPlace, indexState } from "./table/indexes.ts";
-import { homeOf, positionOf } from "./table/queries.ts";
+import { copyOf, homeOf, positionOf } from "./table/queries.ts";
 import { GROUP_ID, HAS_LETTER, HAS_NAME, isHeld, isUnfinished, KEY_HASH } from "./table/rows.ts";
 import type { RowState } from "./table/rows.ts";
 import { anonymize, end, evict, free, keepOutcome, replay, transfer } from "./table/transitions.ts";
+
+interface ResetOptions {
+  readonly order: ConsumerOrder;
+  readonly epoch: number;
+  /** Whether the source's new cursor is its lowest offset. The jobs below that have copies, and are not skipped. */
+  readonly isStart?: (source: Source) => boolean;
+}
 
 /**
  * Moves the given sources to new cursors. The jobs from there on run again, and the unfinished ones before are skipped.
@@ -20,7 +27,7 @@ import { anonymize, end, evict, free, keepOutcome, replay, transfer } from "./ta
 export function reset(
   group: Group,
   cursors: ReadonlyMap<Source, number>,
-  { order, epoch }: { readonly order: ConsumerOrder; readonly epoch: number },
+  { order, epoch, isStart }: ResetOptions,
   restartOf: (source: Source) => number,
 ): void {
   assert(group.leaseCount === 0, "a group with leases is not reset");
@@ -29,9 +36,9 @@ export function reset(
   }
   for (const source of group.partitions) {
     const cursor = cursors.get(source);
-    if (cursor !== undefined) move(source, cursor, true);
+    if (cursor !== undefined) move(source, cursor, isStart?.(source) === true ? "start" : "chosen");
     // The ordering mode determines which lane a record belongs to, so the lanes must be rebuilt.
-    else if (order !== group.order) move(source, restartOf(source), false);
+    else if (order !== group.order) move(source, restartOf(source), "restart");
   }
   const held = order === group.order ? [] : group.sources.flatMap((each) => each.held.values());
   for (const row of held) indexState(group, row, -1);
@@ -42,8 +49,8 @@ export function reset(
   group.context.changes.group(group);
 }
 
-/** With `isChosen`, the cursor is an operator's, which also brings back the cancelled records after it. */
-function move(source: Source, cursor: number, isChosen: boolean): void {
+/** Except for a `restart`, the cursor is an operator's, which also brings back the cancelled records after it. */
+function move(source: Source, cursor: number, kind: "start" | "chosen" | "restart"): void {
   const { group, cancelled } = source;
   const { rows } = group;
   const later = { from: cursor, to: Infinity };
@@ -52,7 +59,7 @@ function move(source: Source, cursor: number, isChosen: boolean): void {
     to: cursor,
   });
   removeSpan(source, "forgotten", later);
-  if (isChosen) removeSpan(source, "cancelled", later);
+  if (kind !== "restart") removeSpan(source, "cancelled", later);
   dropLanes(source);
   source.cursor = cursor;
   source.copiedBelow = 0;
@@ -60,7 +67,12 @@ function move(source: Source, cursor: number, isChosen: boolean): void {
     const offset = positionOf(group, row);
     if (offset >= cursor) {
       if (!cancelled.has(offset)) replay(group, row);
-    } else if (isChosen && isUnfinished(rows.stateOf(row)) && !rows.has(row, HAS_LETTER)) {
+    } else if (
+      kind !== "restart" &&
+      isUnfinished(rows.stateOf(row)) &&
+      !rows.has(row, HAS_LETTER)
+    ) {
+      if (kind === "start" && copyOf(group, row) >= 0) continue;
       end(group, row, "skipped");
     }
   }

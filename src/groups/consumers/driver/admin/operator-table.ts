@@ -150,16 +150,15 @@ export class OperatorTable implements ConsumerTable {
         if (offset > log.highWatermark) throw inPartition(offsetOutOfRange(offset, log), partition);
         cursors.set(source, Math.max(offset, log.lowestOffset));
       }
-      const restartOf = (source: Source): number =>
-        Math.max(
-          Math.min(source.cursor, lowestOf(source)),
-          logOf(deps.topics, source)?.lowestOffset ?? 0,
-        );
-      reset(
-        group,
-        cursors,
-        { order: request.order ?? group.order, epoch: randomId(deps.random) },
-        restartOf,
+      const startOf = (source: Source): number => logOf(deps.topics, source)?.lowestOffset ?? 0;
+      const isStart = (source: Source): boolean => cursors.get(source) === startOf(source);
+      const options = {
+        order: request.order ?? group.order,
+        epoch: randomId(deps.random),
+        isStart,
+      };
+      reset(group, cursors, options, (source) =>
+        Math.max(Math.min(source.cursor, lowestOf(source)), startOf(source)),
       );
     });
   }

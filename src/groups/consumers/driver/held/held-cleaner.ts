@@ -5,7 +5,14 @@
  */
 import { DEFAULT_TOPIC, detach, HELD_TOPIC, recordSize, retentionOf, waitsForWorkers } from "#base";
 import type { LeasedRecord, RecordInput } from "#base";
-import { copyOf, field, firstUncopied, lowestInLanes, transitions } from "#groups/consumers/core";
+import {
+  copyOf,
+  field,
+  firstUncopied,
+  lowestInLanes,
+  offsetOf,
+  transitions,
+} from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -31,7 +38,7 @@ interface Host {
   command<T>(run: (entry: Attachments) => T, owner?: string): Promise<T>;
 }
 
-/** A record to append to `HELD_TOPIC`. `store` is called in the entry, and returns false if it is no longer needed. */
+/** A record to append to `HELD_TOPIC`. `store` is called in the entry, with the new offset. */
 interface Move {
   readonly offset: number;
   isNeeded(): boolean;
@@ -184,6 +191,37 @@ export class HeldCleaner {
       total += bytes;
     }
     return total;
+  }
+}
+
+/** Takes the copies away from the held jobs below `ends`, by partition. The jobs then end like others without a record. */
+export async function dropCopies(
+  host: Host,
+  topic: string,
+  ends: ReadonlyMap<number, number>,
+): Promise<void> {
+  const { groups } = host;
+  for (const group of [...groups.core.reading(topic)]) {
+    for (const [partition, end] of ends) {
+      const source = group.partitions[partition];
+      const step = (from: number): number => {
+        const rows = groups.refresh(group)
+          ? source?.held.values(from, end, COPIED_RECORDS_PER_ENTRY)
+          : [];
+        let to = Infinity;
+        for (const row of rows ?? []) {
+          to = offsetOf(group, row) + 1;
+          if (copyOf(group, row) >= 0) transitions.storeCopy(group, row, -1);
+        }
+        source?.suspects.add({ from, to: Math.min(to, end) });
+        group.wake();
+        return to;
+      };
+      for (let next = 0; source !== undefined && source.held.next(next) < end;) {
+        const from = next;
+        next = await host.command(() => step(from), group.owner);
+      }
+    }
   }
 }
 
