@@ -32,12 +32,12 @@ import {
   TIERED,
 } from "../fixtures/releases.ts";
 import { runCli } from "../support/server.ts";
-import { produceStamped, storedState } from "../support/stored-state.ts";
+import { produceStamped, storedState, withoutJobState } from "../support/stored-state.ts";
 import { until } from "../support/until.ts";
 
-/** The first half of a topic's UUID comes from the cluster id, which a restore changes. */
+/** The first half of a topic's UUID comes from the cluster id, which a restore changes. Also omits the state of jobs. */
 function withoutClusterId(state: unknown): unknown {
-  const json = JSON.stringify(state);
+  const json = JSON.stringify(withoutJobState(state));
   return JSON.parse(json.replaceAll(/"id":"[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-/g, '"id":"'));
 }
 

@@ -21,7 +21,7 @@ import {
   TIERED,
 } from "../fixtures/releases.ts";
 import { runCli } from "../support/server.ts";
-import { produceStamped, storedState } from "../support/stored-state.ts";
+import { produceStamped, storedState, withoutJobState } from "../support/stored-state.ts";
 import type { StoredFixture } from "../support/stored-state.ts";
 
 const OUT_OF_ORDER_SEQUENCE_NUMBER = 45;
@@ -137,7 +137,10 @@ for (const release of fixturesSince("0.2.0")) {
 
       await using server = await startAgent(settings);
       const { rpcAddress, kafkaAddress = "" } = server;
-      assert.deepEqual(await storedState(rpcAddress, kafkaAddress), expected.state);
+      assert.deepEqual(
+        await storedState(rpcAddress, kafkaAddress),
+        withoutJobState(expected.state),
+      );
       // The result of a merge is local.
       if (!isMerged) {
         assert.equal(

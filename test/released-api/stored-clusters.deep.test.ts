@@ -11,7 +11,7 @@ import { commitOpen, continueClock, continueFeatures, copyOf } from "../fixtures
 import { claimClusterPorts, STORED_SERVERS } from "../fixtures/stored-cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { root } from "../support/root.ts";
-import { produceStamped, storedState, valuesIn } from "../support/stored-state.ts";
+import { produceStamped, storedState, valuesIn, withoutJobState } from "../support/stored-state.ts";
 import type { StoredFixture } from "../support/stored-state.ts";
 import { until } from "../system/kafka/tools/until.ts";
 
@@ -89,7 +89,10 @@ for (const release of ["release-0.2.0", "release-0.8.0"]) {
     for (const { rpcAddress } of servers) {
       await using own = connect(`ipv4:${rpcAddress}`);
       await own.offsets({ consistency: "linearizable" });
-      assert.deepEqual(await storedState(`ipv4:${rpcAddress}`, kafkaAddress), expected.state);
+      assert.deepEqual(
+        await storedState(`ipv4:${rpcAddress}`, kafkaAddress),
+        withoutJobState(expected.state),
+      );
     }
 
     await continueProducer(kafkaAddress, expected);

@@ -1,7 +1,12 @@
 /** What a server's data directory holds, as its clients see it. Servers of all versions since 0.2.0 can be asked. */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { CONSUMERS_TOPIC, encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
+import {
+  encodeBatch,
+  GROUPS_TOPIC,
+  sourceIdOfDelayed,
+  WORKER_TOPICS,
+} from "../../src/base/index.ts";
 import type { ProducerStamp } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import type { Client, JobReference } from "../../src/clients/node/index.ts";
@@ -58,13 +63,34 @@ export const CLICKS = "clicks";
 const text = (bytes: Uint8Array | null): string | null =>
   bytes === null ? null : Buffer.from(bytes).toString();
 
+/** Releases up to 0.9.0 kept job ids in a delay store's third partition. */
+function withoutJobIds<T>(name: string, partitions: readonly T[]): readonly T[] {
+  return sourceIdOfDelayed(name) === undefined ? partitions : partitions.slice(0, 2);
+}
+
+/** Leaves out of a release's recorded state what the job migration rewrites, as `storedState` does. */
+export function withoutJobState(state: unknown): unknown {
+  const { topics, groups } = state as {
+    topics: { name?: string; partitions?: unknown[] }[];
+    groups: unknown;
+  };
+  const kept = topics
+    .filter(({ name = "" }) => !WORKER_TOPICS.includes(name))
+    .map((topic) => {
+      const { name = "", partitions } = topic;
+      return partitions ? { ...topic, partitions: withoutJobIds(name, partitions) } : topic;
+    });
+  return { topics: kept, groups };
+}
+
 /** All topics with their records, and all groups with their members and committed offsets. */
 export async function storedState(rpcAddress: string, kafkaAddress: string): Promise<unknown> {
   await using client = connect(rpcAddress);
   const topics: unknown[] = [await partitionOf(client, "default", 0)];
   for await (const { name, id, settings, partitions } of client.topics()) {
-    if (name === GROUPS_TOPIC) continue;
-    const all = await Promise.all(partitions.map((_, at) => partitionOf(client, name, at)));
+    if (name === GROUPS_TOPIC || WORKER_TOPICS.includes(name)) continue;
+    const reads = withoutJobIds(name, partitions).map((_, at) => partitionOf(client, name, at));
+    const all = await Promise.all(reads);
     topics.push({ name, id, settings, partitions: all });
   }
   await using cluster = new ClusterClient(rpcAddress);
@@ -95,10 +121,7 @@ async function partitionOf(client: Client, name: string, partition: number): Pro
     const sha256 = createHash("sha256").update(JSON.stringify(records)).digest("hex");
     return { lowest, next, sha256 };
   }
-  // With delayed records, each new leader appends a record of state that has only its version.
-  let end: unknown = next;
-  while (name === CONSUMERS_TOPIC && records.at(-1)?.[3] === "\x01") end = records.pop()?.[0];
-  return { lowest, next: end, records };
+  return { lowest, next, records };
 }
 
 /** The values in the first partition of a topic. */
