@@ -341,8 +341,9 @@ export class Offer implements Budget {
       skipHead(lane, records);
       // With partition ordering, a cursor cannot open a new lane until the partition's current lane is empty. The skip
       // can also have freed the key of a redriven job. In both cases, the cursor must be tried again.
-      if (lane.count === 0 && (group.order === "partition" || lane.isHeld))
+      if (lane.count === 0 && (group.order === "partition" || lane.isHeld)) {
         this.#sources?.push(lane.home);
+      }
     } else if (found.kind === "unfit") {
       rejectHead(lane, found.reason, poll);
     } else {

@@ -79,9 +79,12 @@ export function skipTo(source: Source, offset: number, range?: KeyRange): void {
     ? range.gapsBelow(offset) - range.gapsBelow(cursor)
     : cancelled.sizeIn(cursor, offset);
   group.context.changes.source(source);
-  if (gaps < offset - cursor)
+  if (gaps < offset - cursor) {
     skipRange(source, offset - cursor - gaps, { from: cursor, to: offset });
+  }
   // Compaction may have removed a job that has a row.
-  else if (source.rows.next(cursor) < offset) source.suspects.add({ from: cursor, to: offset });
+  else if (source.rows.next(cursor) < offset) {
+    source.suspects.add({ from: cursor, to: offset });
+  }
   source.cursor = offset;
 }

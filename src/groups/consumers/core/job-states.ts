@@ -56,8 +56,9 @@ export function countJobs(
   };
   for (const source of group.sources) {
     for (const lane of source.lanes.values()) {
-      if (lane.row !== NO_ROW)
+      if (lane.row !== NO_ROW) {
         counts[rows.stateOf(lane.row) === "retrying" ? "retrying" : "waiting"] -= 1;
+      }
       // With this order, a lane does not list its offsets, and its `count` is an estimate.
       const isSpan = group.order === "partition" && !lane.isHeld;
       const from = waitingFrom(lane, facts);
@@ -67,8 +68,9 @@ export function countJobs(
         ? facts.countRecords(source, from, source.cursor)
         : lane.count - started;
     }
-    if (source !== group.dead)
+    if (source !== group.dead) {
       counts.waiting += facts.countRecords(source, source.cursor, endOf(source));
+    }
   }
   return counts;
 }

@@ -215,10 +215,13 @@ export function finish(
   context.changes.lane(lane);
   if (outcome === "cancelled" || outcome === "held") return;
   if (outcome === "dead") source.deadBelow = Math.max(source.deadBelow, to);
-  if (outcome !== "skipped")
+  if (outcome !== "skipped") {
     context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
-  else if (lane.isHeld) countSkipped(source, count, from);
-  else skipRange(source, count, { from, to });
+  } else if (lane.isHeld) {
+    countSkipped(source, count, from);
+  } else {
+    skipRange(source, count, { from, to });
+  }
 }
 
 function endRows(lane: Lane, to: number, state: EndedState): void {
@@ -226,9 +229,11 @@ function endRows(lane: Lane, to: number, state: EndedState): void {
   lane.row = NO_ROW;
   if (row !== NO_ROW) end(source.group, row, state);
   if (lane.isHeld || source.rows.size === 0) return;
-  if (source.group.order === "partition") endQueued(source, from, to, state);
-  else
+  if (source.group.order === "partition") {
+    endQueued(source, from, to, state);
+  } else {
     for (const at of [from, ...(lane.laterBelow(to) ?? [])]) endQueued(source, at, at + 1, state);
+  }
 }
 
 /** Removes the lane's cached offsets below `to`, and returns how many were removed. */

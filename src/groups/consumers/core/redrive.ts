@@ -140,8 +140,9 @@ function rowForLetter(group: Group, claims: LetterClaims): number {
   const isOwn = source !== undefined && isForgotten(source, position, keyHash);
   const partition = source?.partition ?? 0;
   const row = transitions.adopt(group, { partition, position: isOwn ? position : -1, keyHash });
-  if (isOwn && naming !== undefined && group.ownsIds)
+  if (isOwn && naming !== undefined && group.ownsIds) {
     transitions.nameFromLetter(group, row, naming, claims);
+  }
   transitions.bury(group, row, keyHash, 0)(claims);
   return row;
 }
@@ -182,8 +183,9 @@ export function forgetLetters(group: Group): void {
     if (rows.stateOf(row) === "dead") transitions.end(group, row, "discarded");
     else transitions.end(group, row, "deleted");
   }
-  for (const kind of ["settled", "wanted"] as const)
+  for (const kind of ["settled", "wanted"] as const) {
     removeSpan(dead, kind, { from: 0, to: Infinity });
+  }
   dead.lettersTopicId = 0;
   context.changes.source(dead);
   group.wake();

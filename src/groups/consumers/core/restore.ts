@@ -64,8 +64,9 @@ function* restoreRows(context: Context, shiftMs: number): Generator<void, void> 
     if (group?.id !== rows.get(row, GROUP_ID)) group = context.groups.get(rows.get(row, GROUP_ID));
     assert(group !== undefined, "a group's rows are freed with it");
     if (shiftMs !== 0) shiftDueTime(rows, row, shiftMs);
-    if (state === "redriven")
+    if (state === "redriven") {
       table.lastRedrive = Math.max(table.lastRedrive, rows.get(row, TIME_MS));
+    }
     if (isHeld(state) && turnKeyOf(group, row) >= 0) keyed.push(row);
     else indexAll(group, row, 1);
   }

@@ -234,9 +234,11 @@ export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: Lan
         lane,
         `the lease expired ${lane.expiries} times: the handler blocks or ends its process`,
       );
-      if (!grant.isEndless) lane.isDoomed = true;
-      else
+      if (!grant.isEndless) {
+        lane.isDoomed = true;
+      } else {
         holdHead(lane, "retrying", wallMs + retryDelayMs(lane, lane.expiredProbes, DEFAULT_POLICY));
+      }
     }
   }
   changes.lane(lane);

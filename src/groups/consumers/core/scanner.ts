@@ -19,8 +19,9 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
   // If records that the lane has yet to find were deleted, forget their outcomes immediately. Waiting for
   // `dropMissing` at the end of the scan would be too late: the lane can advance past those records sooner, and job
   // lookups would then report them as successful.
-  if (lane.scanFrom < records.lowest)
+  if (lane.scanFrom < records.lowest) {
     forgetRange(source, { from: lane.scanFrom, to: records.lowest });
+  }
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
   if (lane.scanFrom < source.cursor) {
@@ -46,8 +47,9 @@ export function furthestBehind({ behind }: Source): Lane | undefined {
  */
 function markMissing(source: Source, range: KeyRange, lowest: number): void {
   const { behind, cursor } = source;
-  for (const { scanFrom } of behind)
+  for (const { scanFrom } of behind) {
     if (scanFrom < lowest) forgetRange(source, { from: scanFrom, to: lowest });
+  }
   const { from, to } = range;
 
   const missingBelow = (offset: number): number =>

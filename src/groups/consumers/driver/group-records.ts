@@ -161,8 +161,9 @@ export class GroupRecords implements RecordsOwner {
       // With partition ordering, a leased offset range can include gaps left by compaction or transactions. No records
       // were leased at those offsets, so do not report them as lost.
       const isGap = source.group.order === "partition" && hole?.isGap === true;
-      if (found.kind === "gone" && !isGap)
+      if (found.kind === "gone" && !isGap) {
         lost.push({ from: start, to: Math.min(hole?.to ?? start + 1, to) });
+      }
     }
     return { records, lost };
   }

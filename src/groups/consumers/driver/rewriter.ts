@@ -63,8 +63,9 @@ export class StateRewriter {
     // The errors of migrated jobs come first, because the migration is complete with the last step.
     if (this.#log.isMigrating && this.#core.context.table.errors.size > 0) return;
     running.isWritten = running.steps.next().done === true;
-    if (running.isWritten && this.#log.isMigrating)
+    if (running.isWritten && this.#log.isMigrating) {
       (this.#core.context.changes.marks ??= []).push("migrated");
+    }
   }
 
   afterCommit(): void {

@@ -120,8 +120,9 @@ export class StateFollower {
 
   #plan(): void {
     const { clock, topics } = this.#deps;
-    if (!topics.isLeading)
+    if (!topics.isLeading) {
       this.#cancelTimer ??= clock.after(limits.stateFollowMs, () => this.#follow());
+    }
   }
 
   #follow(): void {

@@ -138,9 +138,11 @@ export class TableUpkeep {
       const log = hasRows ? logOf(topics, source) : undefined;
       if (log === undefined) continue;
       const seen = this.#see(source, log);
-      if (seen?.erasures !== log.erasures)
+      if (seen?.erasures !== log.erasures) {
         source.suspects.add({ from: 0, to: source.rows.last + 1 });
-      else source.suspects.add({ from: seen.lowestOffset, to: log.lowestOffset });
+      } else {
+        source.suspects.add({ from: seen.lowestOffset, to: log.lowestOffset });
+      }
       if (isLetters) removeSpan(source, "settled", { from: 0, to: log.lowestOffset });
       hasSuspects ||= source.suspects.rangeCount > 0;
     }
@@ -154,8 +156,9 @@ export class TableUpkeep {
     if (log !== undefined && seen?.erasures === log.erasures) return;
     const erased: number[] = [];
     group.pendingRows.visit(0, (offset, row) => {
-      if (log === undefined || offset >= log.highWatermark || log.isErased(offset))
+      if (log === undefined || offset >= log.highWatermark || log.isErased(offset)) {
         erased.push(row);
+      }
       return true;
     });
     for (const row of erased) transitions.evict(group, row);

@@ -67,8 +67,11 @@ export function indexState(group: Group, row: number, by: Direction): void {
   if (heap === undefined) {
     context.table.byTopic.add(group.topic, by);
     context.table.byOwner.add(group.owner, by);
-  } else if (by > 0) heap.push(row);
-  else heap.delete(row);
+  } else if (by > 0) {
+    heap.push(row);
+  } else {
+    heap.delete(row);
+  }
   countHeldRecords(group, row, by);
   if (state !== "discarded" && rows.has(row, HAS_LETTER)) {
     indexIn(group.dead.rows, rows.get(row, CONTENT), row, by);
@@ -147,7 +150,9 @@ function joinKey(group: Group, row: number): void {
   if (first !== NO_ROW) {
     unschedule(group, first);
     context.table.keys.delete(first);
-  } else if (key >= 0) home.heldKeys += 1;
+  } else if (key >= 0) {
+    home.heldKeys += 1;
+  }
   if (key >= 0) context.table.keys.add(row);
   schedule(group, row);
 }

@@ -181,8 +181,9 @@ export class Rows {
   /** Releases the row's page if that is empty. The first page stays, so that a lone job allocates nothing. */
   releaseAround(row: number): void {
     const pages = this.#pages;
-    if (row >= PAGE_ROWS && pages[row >> PAGE_BITS]?.used === 0)
+    if (row >= PAGE_ROWS && pages[row >> PAGE_BITS]?.used === 0) {
       pages[row >> PAGE_BITS] = undefined;
+    }
     while (pages.length > 0 && pages.at(-1) === undefined) pages.pop();
   }
 
@@ -205,10 +206,15 @@ export class Rows {
       const value = Math.min(number + bias, 2 ** 48 - 1);
       view.setUint32(start, value >>> 0, true);
       view.setUint16(start + 4, value / 2 ** 32, true);
-    } else if (bytes === 4) view.setUint32(start, Math.min(number + bias, 2 ** 32 - 1), true);
-    else if (bytes === 8) view.setFloat64(start, number, true);
-    else if (bytes === 2) view.setUint16(start, Math.min(number, 0xffff), true);
-    else view.setUint8(start, Math.min(number, 0xff));
+    } else if (bytes === 4) {
+      view.setUint32(start, Math.min(number + bias, 2 ** 32 - 1), true);
+    } else if (bytes === 8) {
+      view.setFloat64(start, number, true);
+    } else if (bytes === 2) {
+      view.setUint16(start, Math.min(number, 0xffff), true);
+    } else {
+      view.setUint8(start, Math.min(number, 0xff));
+    }
   }
 
   has(row: number, { at, mask }: Flag): boolean {

@@ -436,7 +436,8 @@ export function endQueued(source: Source, from: number, to: number, state: Ended
   if (source.rows.size === 0) return;
   for (const row of source.rows.values(from, to)) {
     const before = group.rows.stateOf(row);
-    if (before === "queued" || (before === "deleted" && state === "finished"))
+    if (before === "queued" || (before === "deleted" && state === "finished")) {
       end(group, row, state);
+    }
   }
 }

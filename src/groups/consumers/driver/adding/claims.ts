@@ -115,8 +115,9 @@ export class Claim implements JobName {
       !this.#hasToken ||
       forgottenAddedMs === 0 ||
       forgottenAddedMs < firstAttemptMs - RETRY_MARGIN_MS
-    )
+    ) {
       return;
+    }
     const message =
       "an earlier attempt of this call may have added a job that has already ended, but the server no longer remembers all such jobs: add the job again only if it may run twice";
     throw new ProglogError("UNAVAILABLE", message, { details: { retryable: "false" } });

@@ -105,8 +105,9 @@ export class References {
       this.#host.whenCommitted(() => byName(groups, topicId, named));
     const known = await byRow();
     const topic = this.#topics.find(name);
-    if (topic === undefined || (known !== undefined && known.kind !== "pending"))
+    if (topic === undefined || (known !== undefined && known.kind !== "pending")) {
       return known ?? UNKNOWN;
+    }
     if (known !== undefined) {
       const { offset } = known;
       const ids = await topic.records.read([{ offset, sizeBytes: 1 }], (cursor) =>
@@ -119,8 +120,9 @@ export class References {
     const found = await records.find(named.key, "terms", signal);
     const released = await byRow();
     if (released !== undefined) return released;
-    if (found === undefined || !isJob(found, named))
+    if (found === undefined || !isJob(found, named)) {
       return wasRemoved(groups, topic, named) ? CANCELLED : UNKNOWN;
+    }
     const { atMs, offset } = found.position;
     const mayHaveChanged = (): boolean =>
       !topic.exists ||
@@ -209,8 +211,9 @@ export async function prepareClaims(
     const queuedHolder = (): { owner: Group; row: number; offset: number } | undefined => {
       const owner = core.ownerOf(topic.id);
       const row = owner === undefined ? NO_ROW : upkeep.holderOf(owner, key);
-      if (owner === undefined || row === NO_ROW || owner.rows.stateOf(row) !== "queued")
+      if (owner === undefined || row === NO_ROW || owner.rows.stateOf(row) !== "queued") {
         return undefined;
+      }
       return isRunning(owner, row) ? undefined : { owner, row, offset: positionOf(owner, row) };
     };
     const holder = queuedHolder();
@@ -220,14 +223,16 @@ export async function prepareClaims(
       log === undefined ||
       holder.offset < 0 ||
       holder.offset >= log.stableOffset
-    )
+    ) {
       continue;
+    }
     const chunk = await readChunk(cache, log, holder.offset, { readBytes: headReadBytes, sender });
     if (chunk?.recordAt(holder.offset).kind !== "gone") continue;
     await host.command(() => {
       const current = queuedHolder();
-      if (current?.row === holder.row && current.offset === holder.offset)
+      if (current?.row === holder.row && current.offset === holder.offset) {
         transitions.end(current.owner, current.row, "deleted");
+      }
     }, holder.owner.owner);
   }
 }

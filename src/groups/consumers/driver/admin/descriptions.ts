@@ -145,8 +145,9 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
     const source = group.partitions[partition];
     skippedRecords += Math.max(0, lowestOffset - (source?.cursor ?? 0));
-    if (source !== undefined)
+    if (source !== undefined) {
       skippedRecords -= source.cancelled.sizeIn(source.cursor, lowestOffset);
+    }
   }
   const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
   waits.push(...roomWaitOf(group, groups.waitingResults, roomIn(topics)));
@@ -266,8 +267,9 @@ function lagIn(topics: Topics, source: Source | undefined, log: PartitionReader)
   const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
   const inLanes = (source?.pending ?? 0) - (source?.heldLaneCount ?? 0);
   const pending = Math.min(inLanes, cursor - lowestOffset) + (source?.held.size ?? 0);
-  if (source === undefined || source.cancelled.end <= cursor)
+  if (source === undefined || source.cancelled.end <= cursor) {
     return topics.countRecords(log, cursor) + pending;
+  }
   const from = Math.min(source.cancelled.skip(cursor), log.highWatermark);
   const unread = topics.countRecords(log, from);
   // Compaction may have removed cancelled records, which are then subtracted twice. That must not make the lag 0.

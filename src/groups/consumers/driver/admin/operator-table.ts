@@ -218,8 +218,9 @@ export class OperatorTable implements ConsumerTable {
       retrySome(group);
       return { topic, paused: group.isPaused, ...counts, changed: group };
     });
-    while (sources.length > 0 && !changed.isDeleted)
+    while (sources.length > 0 && !changed.isDeleted) {
       await this.#change(request, () => retrySome(changed));
+    }
     if (response.redriven > 0) await untilRevived(this.#leadership, changed);
     return { ...response, retried };
   }

@@ -45,8 +45,9 @@ function targetOfReceipt(
   const only = decodeDelayReceipt(receipt);
   const owner = groups.core.ownerOf(topic.source.id);
   const named = owner === undefined ? NO_ROW : rowNamed(owner, only);
-  if (named === NO_ROW || !groups.core.context.table.rows.has(named, field.HAS_ID))
+  if (named === NO_ROW || !groups.core.context.table.rows.has(named, field.HAS_ID)) {
     return { topic, key: only.key, only };
+  }
   const hint = (): number | undefined => {
     const row = delayedRowOf(groups, topic.source, only);
     return row === NO_ROW ? undefined : groups.core.context.table.rows.get(row, field.OFFSET);

@@ -97,8 +97,9 @@ export function planChanges(
   };
   const results = changes.map((change): PlannedResult => {
     const { id, jobId, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    if (change.cancel === true)
+    if (change.cancel === true) {
       return planCancel(groups, target.delayed, change, nowMs, draft, attachments);
+    }
     const claim =
       jobId === undefined
         ? undefined
@@ -262,8 +263,9 @@ function planChange(
   const atMs = existing !== undefined && existing.atMs <= nowMs ? existing.atMs : nextMs;
   // Write a tombstone even if a new record with the same id follows. Otherwise, if the new record were erased later,
   // the record that it replaced would become pending again.
-  if (change.id !== undefined)
+  if (change.id !== undefined) {
     into.push(freeingId(context.groups, source, id, draft, records.tombstone(key)));
+  }
   if (record === undefined) return { id, atMs, duplicate: false };
   const fromMs = cron === undefined ? undefined : nowMs;
   // Keep the replaced schedule's reference to its last occurrence. Applications resend their schedules at startup,
@@ -302,7 +304,9 @@ export function planRelease(
   if (pending === undefined || records.reader.isErased(offset)) {
     const owner = context.groups.core.ownerOf(topic.source.id);
     const row = owner?.pendingRows.get(offset);
-    const onAdded = (): void => void (owner && row !== undefined && transitions.evict(owner, row));
+    const onAdded = (): void => {
+      if (owner !== undefined && row !== undefined) transitions.evict(owner, row);
+    };
     return [{ ...records.tombstone(key), onAdded }];
   }
   return releaseOf(context, topic, position, pending, nowMs);

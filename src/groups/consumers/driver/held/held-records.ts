@@ -3,7 +3,7 @@
  * waited for long. Rows point at these records by offset. Each record's key is the position of its job, so that an
  * erasure finds it. `held-cleaner.ts` deletes the records that no row points at.
  */
-import { HELD_TOPIC, isInternalName } from "#base";
+import { HELD_TOPIC, isInternalName, ProglogError } from "#base";
 import type { LeasedRecord, RecordInput, Sharer } from "#base";
 import { copyOf, field, offsetOf, sourceOf, transitions } from "#groups/consumers/core";
 import type { Context, Found, Group } from "#groups/consumers/core";
@@ -112,9 +112,9 @@ export class HeldRecords {
     const { offset, key } = error as ErrorPointer;
     const options = { readBytes: limits.headReadBytes, sender };
     const chunk = await readChunk(this.#cache, this.log as PartitionReader, offset, options).catch(
-      (caught: unknown) => void failureOf(caught),
+      failureOf,
     );
-    return textOf(chunk?.recordAt(offset) ?? GONE, key);
+    return chunk instanceof ProglogError ? "" : textOf(chunk?.recordAt(offset) ?? GONE, key);
   }
 }
 

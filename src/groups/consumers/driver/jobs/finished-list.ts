@@ -204,8 +204,9 @@ function mayBeFinished(source: Source, log: PartitionReader, end: number): Group
   // A page reads no further back than this, so the cost does not grow with the number of spans.
   const start = Math.max(from, to - SKIPPED_SPANS_OFFSETS);
   const skipped = cancelled.within(start, to);
-  if (skipped[0]?.from === start)
+  if (skipped[0]?.from === start) {
     skipped[0] = { from: Math.max(from, cancelled.startOf(start)), to: skipped[0].to };
+  }
   return from < to ? [...without([{ from, to }], skipped)] : [];
 }
 

@@ -118,8 +118,13 @@ function creationTimeOf(
   { jobId, noPosition, partition, offset, receipt }: JobReport,
 ): number | undefined {
   const owner = groups.core.ownerOf(groups.deps.topics.named(topic)?.id ?? 0);
-  if (jobId === undefined || owner === undefined || (noPosition === true && receipt === undefined))
+  if (
+    jobId === undefined ||
+    owner === undefined ||
+    (noPosition === true && receipt === undefined)
+  ) {
     return undefined;
+  }
   const row =
     noPosition === true
       ? rowNamed(owner, decodeDelayReceipt(receipt as string))

@@ -79,8 +79,9 @@ export class JobList {
   async page(): Promise<JobPage> {
     const [, number, position = "", ends = ""] = TOKEN.exec(this.#query.after || "0.0") ?? [];
     const first = Number(number);
-    if (first !== DELAYED && !(first < DELAYED && /^\d{1,15}$/.test(position)))
+    if (first !== DELAYED && !(first < DELAYED && /^\d{1,15}$/.test(position))) {
       throw invalidToken();
+    }
     const { jobs } = this.#page;
     const sections = this.#sections(first, ends.split("~").slice(1).map(Number));
     for (const [index, section] of sections.entries()) {
@@ -176,8 +177,9 @@ export class JobList {
     if (state === "dead") addAll(stored, group?.settled);
     if (source === undefined && listsQueued && at !== LETTERS) offsets.add(stored);
     if (source === undefined || state === "dead") return { offsets, to };
-    if (listsQueued && at !== LETTERS)
+    if (listsQueued && at !== LETTERS) {
       addAll({ from: Math.max(stored.from, source.cursor), to: end }, source.cancelled);
+    }
     const wanted =
       listsQueued && at === LETTERS
         ? source.group.wanted.within(stored.from, end, WINDOW_ITEMS)
@@ -230,8 +232,9 @@ export class JobList {
     }
     const readBytes = offsets.has(from + 1) ? chunkBytesMax : headReadBytes;
     const chunk = await readChunk(groups.cache, log, from, { readBytes, sender: this.#caller });
-    if (chunk === undefined)
+    if (chunk === undefined) {
       return { candidates: [], to: source === undefined ? log.lowestOffset : from };
+    }
     this.#page.readBytes += chunk.memoryBytes;
     return { candidates: candidatesIn(chunk, from, (offset) => offsets.has(offset)), to: chunk.to };
   }
@@ -256,8 +259,9 @@ export class JobList {
       if (found === undefined) continue;
       const { finding, position } = found;
       // A redriven job is listed with its letter.
-      if (typeof finding === "function" || (at !== LETTERS && finding.letter !== undefined))
+      if (typeof finding === "function" || (at !== LETTERS && finding.letter !== undefined)) {
         continue;
+      }
       const isDelayed = finding.state === "waiting" && (finding.nextAttemptAtMs ?? 0) > 0;
       if (!isWanted(this.#query, isDelayed ? "delayed" : finding.state)) continue;
       if (position === undefined && this.#query.allLetters !== true) continue;
@@ -341,8 +345,9 @@ export class JobList {
           receipt,
         );
         this.#page.readBytes += limits.listedJobBytes + recordBytes(record);
-        if (this.#page.matches(jobId, record))
+        if (this.#page.matches(jobId, record)) {
           this.#page.add({ ...status, partition }, record, true);
+        }
       }
       next = page.next;
       if (next === "") return undefined;
@@ -354,8 +359,9 @@ export class JobList {
 }
 
 function isWanted({ state, only }: JobQuery, found: Finding["state"] | "delayed"): boolean {
-  if (found !== "waiting" && found !== "delayed")
+  if (found !== "waiting" && found !== "delayed") {
     return found === state && (only !== "delayed" || found === "retrying");
+  }
   return (
     state === "waiting" && (only === undefined || (found === "delayed") === (only === "delayed"))
   );

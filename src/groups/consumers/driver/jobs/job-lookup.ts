@@ -144,8 +144,9 @@ export class JobView {
     const log = logOf(this.#groups.deps.topics, source);
     const letter = source === group.dead && log ? { log, offset } : undefined;
     if (!isHeld(state)) {
-      if (state === "dead" && group.wanted.has(offset))
+      if (state === "dead" && group.wanted.has(offset)) {
         return { ...this.ofWanted(offset), row, letter };
+      }
       return {
         state: "dead",
         attempts: rows.get(row, field.FAILURES),
@@ -187,8 +188,9 @@ export class JobView {
     const { group } = source;
     const log = lettersOf(this.#groups.deps.topics, group);
     const offset = log && this.#groups.listedLetters.get(log, source.partition, job.offset);
-    if (log === undefined || offset === undefined)
+    if (log === undefined || offset === undefined) {
       return job.keyHash !== undefined && isGone(job) ? DELETED : UNKNOWN;
+    }
     if (group.wanted.has(offset)) return this.ofWanted(offset);
     const isDead =
       !group.settled.has(offset) &&

@@ -179,8 +179,9 @@ export class Jobs {
   ): Promise<void> {
     const { core, deps } = this.#groups;
     const mayHaveIds = core.ownerOf(deps.topics.named(topic)?.id ?? 0) !== undefined;
-    for (const [at, job] of (mayHaveIds ? jobs : []).entries())
+    for (const [at, job] of (mayHaveIds ? jobs : []).entries()) {
       await job.readId(findings[at] as Finding);
+    }
     // A deposed leader has closed its cache, so it would report the jobs without their ids.
     if (this.#ended !== undefined) throw this.#ended;
   }

@@ -17,7 +17,8 @@ export class ListedLetters {
 
   add({ topicId }: PartitionReader, partition: number, offset: number, letter: number): void {
     this.#offsets.set(`${topicId} ${partition} ${offset}`, letter);
-    if (this.#offsets.size > LETTERS_MAX)
+    if (this.#offsets.size > LETTERS_MAX) {
       this.#offsets.delete(this.#offsets.keys().next().value as string);
+    }
   }
 }

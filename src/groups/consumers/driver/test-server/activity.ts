@@ -141,8 +141,9 @@ function hasRecords(groups: ActiveGroups, group: Group): boolean {
   const lists = [ready, retries, probes, pass, unread, starved];
   if (lists.some(({ first }) => first !== undefined)) return true;
   if (hasPrioritizedLanes(group) || group.dueSources.size > 0) return true;
-  if (group.wanted.rangeCount > 0 && (group.dead.held.size === 0 || hasRoomForRows(group, 1)))
+  if (group.wanted.rangeCount > 0 && (group.dead.held.size === 0 || hasRoomForRows(group, 1))) {
     return true;
+  }
   if (partitions.some((source) => nextRedrivenPlace(source) <= source.cursor)) return true;
   const isFull =
     (group.lacksLane && !hasCapacityForLane(group)) ||
