@@ -48,16 +48,15 @@ describe("the checks of consumers", () => {
     assert.deepEqual(found, ["W3", "W4", "W5"]);
   });
 
-  test("only a redriven letter may be copied, and only its copy may start", () => {
+  test("a letter starts only after its redrive, which copies no letter", () => {
     const letterAt = (offset: number): Place => ({ topic: "dead", partition: 0, offset });
-    const copying = (isRedriven: boolean) =>
-      rulesOf((checker) => {
-        checker.at(at(0)).isRejected = checker.at(at(1)).isHandled = true;
-        checker.deadLetter(letterAt(0), 0, "k", "rejected");
-        if (isRedriven) checker.chosen(checker.at(letterAt(0)));
-        checker.deadLetter(letterAt(1), 0, "k", "rejected");
-        if (isRedriven) checker.started(letterAt(0), 0, 1);
-      });
-    assert.deepEqual([copying(false), copying(true)], [["W4"], ["W8"]]);
+    const found = rulesOf((checker) => {
+      checker.at(at(0)).isRejected = checker.at(at(1)).isHandled = true;
+      checker.deadLetter(letterAt(0), 0, "k", "rejected");
+      checker.started(letterAt(0), 0, 1);
+      checker.chosen(checker.at(letterAt(0)));
+      checker.deadLetter(letterAt(1), 0, "k", "rejected");
+    });
+    assert.deepEqual(found, ["W8", "W4"]);
   });
 });

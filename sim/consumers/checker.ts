@@ -7,14 +7,14 @@
  * - W2: a lane has at most one lease that a worker may consider valid.
  * - W3: a record is finished once, with its output or its dead letter, and is not leased after that.
  * - W4: a dead letter has a cause. A poison record ends few processes, and without other faults no
- *   other record becomes a dead letter with it. A redrive may copy a letter that has not started.
+ *   other record becomes a dead letter with it.
  * - W5: all records finish once the faults have ended. An election alone lets no lease expire, and work
  *   continues within 2 s. A late `done` counts.
  * - W6: the stored state stays within its limits; see `state-checker.ts`.
  * - W7: a call that is sent during a pause gets no lease, and a retried record does not wait again, also after
  *   an election.
- * - W8: a dead letter starts only if it was redriven, and neither discarded nor copied, and after the records that its
- *   lane had then.
+ * - W8: a dead letter starts only if it was redriven, and not discarded, and after the records that the lane
+ *   of its origin had then.
  * - W9: the leases of a group stay within its rate and its concurrency, also across elections.
  */
 import type { ConsumerOrder, WorkRequest, WorkResponse } from "../../src/base/index.ts";
@@ -79,9 +79,6 @@ export class Item {
   isDiscarded = false;
   /** For a letter: the last record of the lane of its origin, at its first redrive. */
   follows: Item | undefined;
-  /** For a letter: its error, and the copy that a redrive has put in its place. */
-  error: string | undefined;
-  copy: Item | undefined;
   retriedAtStarts: number | undefined;
   starts = 0;
   failures = 0;
@@ -162,9 +159,10 @@ export class LeaseChecker {
     const { order } = this.plan;
     const name = nameOf(place);
     const byKey = order === "key" ? key : undefined;
-    const lane = order === "partition" ? `${place.topic}/${place.partition}` : (byKey ?? name);
+    const ofPartition = isLetter ? this.#latest.get(id)?.lane : `${place.topic}/${place.partition}`;
+    const lane = (order === "partition" ? ofPartition : byKey) ?? name;
     const item = new Item(name, id, lane, isLetter);
-    // Dead letters exclude the other records of their key. W8 checks their order with those.
+    // Dead letters exclude the other records of their key or partition. W8 checks their order with those.
     const queue = `${place.topic} ${lane}`;
     if (!isLetter) this.#queues.set(id, queue);
     if (!isLetter || this.#promises.choosesLetters !== true) {
@@ -181,9 +179,7 @@ export class LeaseChecker {
     const item = this.#latest.get(id) as Item;
     if (item.hasOutput) this.#report("W3", `${item.name} has an output and a dead letter`);
     const mayExpire = item.crashes > 0 || !this.#promises.hasOnlyPoison;
-    const isCopy = item.isChosen && item.starts === 0 && item.error === error;
     const hasCause =
-      isCopy ||
       item.skips > 0 ||
       item.isRejected ||
       item.failures >= this.plan.attempts ||
@@ -191,10 +187,8 @@ export class LeaseChecker {
     if (!hasCause) this.#report("W4", `${item.name} became a dead letter without cause: ${error}`);
     item.isDead = true;
     const letter = this.produced(place, id, key, true);
-    letter.error = error;
     this.letters.push(letter);
-    if (isCopy) item.copy = letter;
-    if (isCopy || this.openRedrives > 0) this.chosen(letter);
+    if (this.openRedrives > 0) this.chosen(letter);
   }
 
   chosen(letter: Item): void {
@@ -241,7 +235,6 @@ export class LeaseChecker {
         `${item.name} started, although it is ${item.isDiscarded ? "discarded" : "not redriven"}`,
       );
     }
-    if (item.copy !== undefined) this.#report("W8", `${item.name} started, although it was copied`);
     if (item.follows?.isFinished === false) {
       this.#report("W8", `${item.name} started before ${item.follows.name} was finished`);
     }

@@ -7,7 +7,7 @@ import {
   ProglogError,
   stampBatch,
 } from "../../src/base/index.ts";
-import type { RecordInput, TargetedBatch, TopicState } from "../../src/base/index.ts";
+import type { EntryId, RecordInput, TargetedBatch, TopicState } from "../../src/base/index.ts";
 
 /** The committed batches of a partition. Removed ones stay, for servers that are behind. */
 export interface Partition {
@@ -39,6 +39,10 @@ export class CommittedLog {
   readonly listeners: LogListener[] = [];
   #lastIndex = 0;
 
+  get lastEntry(): EntryId {
+    return { cluster: "00000000", term: 1, index: this.#lastIndex };
+  }
+
   create(name: string, partitionCount: number, settings: TopicState["settings"] = {}): void {
     const id = this.topics.size + 2;
     const partitions = Array.from({ length: partitionCount }, (_, partition): Partition => {
@@ -62,7 +66,8 @@ export class CommittedLog {
     if (targets.some(({ to, expectedOffset = to.end }) => expectedOffset !== to.end)) {
       return new ProglogError("OFFSET_MISMATCH", "another offset is next", { notAppended: true });
     }
-    const receipt = encodeReceipt({ cluster: "00000000", term: 1, index: ++this.#lastIndex });
+    this.#lastIndex += 1;
+    const receipt = encodeReceipt(this.lastEntry);
     for (const target of targets) {
       const { to, complete } = target;
       const completed = complete?.({ baseOffset: to.end, receipt, appendTimeMs: undefined });

@@ -60,7 +60,7 @@ export class Operator {
     const checker = this.#checker;
     const table = this.#table;
     if (table === undefined) return;
-    const letters = checker.letters.filter(isCurrent);
+    const letters = [...checker.letters];
     for (const letter of letters) checker.chosen(letter);
     checker.openRedrives += 1;
     void this.#crew.servers.leader
@@ -81,7 +81,7 @@ export class Operator {
     const lettersTo = (choice: string): Item[] => letters.filter((_, at) => choices[at] === choice);
     const rangesTo = (choice: string) =>
       choices.flatMap((each, from) => (each === choice ? [{ from, to: from + 1 }] : []));
-    const redriven = lettersTo("redrive").filter(isCurrent);
+    const redriven = lettersTo("redrive");
     const discarded = lettersTo("discard");
     for (const letter of redriven) this.#checker.chosen(letter);
     for (const letter of discarded) letter.mayBeDiscarded = true;
@@ -109,14 +109,6 @@ export class Operator {
   }
 }
 
-/** A redrive has no effect on a letter that an earlier one has copied. */
-function isCurrent(letter: Item): boolean {
-  return letter.copy === undefined;
-}
-
 function makeDue(letters: readonly Item[]): void {
-  for (const letter of letters) {
-    letter.isDue ||= !letter.mayBeDiscarded;
-    if (letter.copy !== undefined) makeDue([letter.copy]);
-  }
+  for (const letter of letters) letter.isDue ||= !letter.mayBeDiscarded;
 }

@@ -79,6 +79,7 @@ class ConsumerRun implements Crew {
       changed: () => {
         const lowest = log.topics.get(CONSUMERS_TOPIC)?.partitions[0]?.lowest;
         this.#state.removedBefore(lowest ?? 0);
+        this.#state.checkErrors();
       },
     });
     this.servers = new Servers(stage, options.replicas);
@@ -244,7 +245,8 @@ class ConsumerRun implements Crew {
       const rule = unfinished.isHandled ? "W3" : "W5";
       return { rule, message: `${plan.name} has not finished ${unfinished.name}` };
     }
-    if (this.#state.lanes > 0) return { rule: "W6", message: "a lane is still stored" };
+    const { leftover } = this.#state;
+    if (leftover !== undefined) return { rule: "W6", message: `${leftover} is still stored` };
     for (const { plan } of this.#groups) {
       const summary = this.servers.leader?.consumers.table?.summary({
         group: plan.name,

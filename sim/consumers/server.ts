@@ -7,6 +7,7 @@ import {
   ProglogError,
   silentObserver,
   sourceIdOfDelayed,
+  WORKER_TOPICS,
 } from "../../src/base/index.ts";
 import type { ConfigurationMember, TargetedBatch } from "../../src/base/index.ts";
 import { Consumers, type ConsumersOptions } from "../../src/groups/consumers/driver/index.ts";
@@ -202,6 +203,10 @@ export class Server {
       withId,
       listed: {
         all: { [Symbol.iterator]: () => this.#stage.log.topics.values() },
+        withId: (id: number) => {
+          const isLarge = this.#stage.hasLargeState && withId(id)?.name === CONSUMERS_TOPIC;
+          return isLarge ? { partitions: [{ sizeBytes: Infinity }] } : undefined;
+        },
       } as unknown as Topics["listed"],
       countRecords: ({ topicId, partition }, from, to = Infinity) => {
         const view = this.#topics.get(withId(topicId)?.name ?? "")?.views[partition];
@@ -209,6 +214,7 @@ export class Server {
       },
       partition: ({ topic, partition }) => this.#topics.get(topic)?.views[partition],
       appendAll: (entry) => this.#append(entry).then(() => []),
+      committedEntry: () => this.#stage.log.lastEntry,
       readBarrier: () => this.#barrier(),
       get term(): number {
         return term();
@@ -257,7 +263,7 @@ export class Server {
     for (const { topic } of entry.map(({ to }) => to).filter(({ create }) => create)) {
       if (log.topics.has(topic)) continue;
       if (sourceIdOfDelayed(topic) !== undefined) log.create(topic, 2, delayedTopicSettings(""));
-      else log.create(topic, 1, topic === CONSUMERS_TOPIC ? CONSUMERS_TOPIC_SETTINGS : {});
+      else log.create(topic, 1, WORKER_TOPICS.includes(topic) ? CONSUMERS_TOPIC_SETTINGS : {});
     }
     return log.commit(entry);
   }

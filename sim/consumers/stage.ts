@@ -36,6 +36,8 @@ export class Stage {
   readonly random: Random;
   readonly weather: Weather;
   readonly laneLimits: LaneLimits;
+  /** The state topic claims a size at which followers replay it before they are elected. */
+  readonly hasLargeState: boolean;
   readonly counts: Record<string, number> = {};
   faults: Faults = NO_FAULTS;
   /** Until then, the disk is full. */
@@ -50,6 +52,7 @@ export class Stage {
     this.weather = this.pick("storm", "storm", "storm", "sparse", "poison", "elections");
     const small = { laneOffsetsMax: this.pick(1, 3), groupLanesMax: 16, rewriteStepBytes: 300 };
     this.laneLimits = this.pick(small, small, LANE_LIMITS);
+    this.hasLargeState = chance(world.random("state size"), 0.5);
     if (!this.isRough) return;
     this.faults = {
       delayMsMean: this.pick(1, 10, 50),
