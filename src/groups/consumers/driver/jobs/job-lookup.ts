@@ -294,7 +294,7 @@ export class JobView {
 export async function withError(
   groups: ActiveGroups,
   finding: Finding,
-  job: Pick<Job, "offset"> | undefined,
+  job: Pick<Job, "log" | "offset"> | undefined,
   caller: JobCaller,
 ): Promise<Finding> {
   const { state, errorAt, letter } = finding;
@@ -317,15 +317,16 @@ export function shownFailure(
 export async function readLetter(
   { cache }: ActiveGroups,
   { log, offset }: NonNullable<Finding["letter"]>,
-  job: Pick<Job, "offset"> | undefined,
+  job: Pick<Job, "log" | "offset"> | undefined,
   sender: JobCaller,
 ): Promise<LeasedRecord | undefined> {
   if (offset >= log.stableOffset || isGone({ log, offset })) return undefined;
   const chunk = await readChunk(cache, log, offset, { readBytes: limits.headReadBytes, sender });
   const found = chunk?.recordAt(offset);
-  const isOwn =
-    found?.kind === "record" && originOfLetter(found.record.headers).offset === job?.offset;
-  return isOwn && !log.isErased(offset) ? found.record : undefined;
+  if (found?.kind !== "record" || log.isErased(offset)) return undefined;
+  const origin = originOfLetter(found.record.headers);
+  const isOwn = origin.offset === job?.offset && origin.partition === job.log.partition;
+  return isOwn ? found.record : undefined;
 }
 
 function isGone({ log, offset }: Pick<Job, "log" | "offset">): boolean {
