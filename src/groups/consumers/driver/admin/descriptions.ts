@@ -152,7 +152,8 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
   waits.push(...roomWaitOf(group, groups.waitingResults, roomIn(topics)));
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
-  const deadKeptMs = deadTopics.keptMsOf(group);
+  // Deleting a queue's group only hides it, so its dead letters do not expire.
+  const deadKeptMs = group.isQueue ? undefined : deadTopics.keptMsOf(group);
   return {
     group: group.name,
     topic: group.topic,
