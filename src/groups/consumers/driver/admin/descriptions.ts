@@ -153,7 +153,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   waits.push(...roomWaitOf(group, groups.waitingResults, roomIn(topics)));
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   // Deleting a queue's group only hides it, so its dead letters do not expire.
-  const deadKeptMs = group.isQueue ? undefined : deadTopics.keptMsOf(group);
+  const deadKeptMs = groups.outlivesDeletion(group) ? undefined : deadTopics.keptMsOf(group);
   return {
     group: group.name,
     topic: group.topic,

@@ -166,8 +166,7 @@ export class OperatorTable implements ConsumerTable {
   async delete(key: ConsumerKey): Promise<void> {
     const deleted = await this.#change(key, (group) => {
       this.#checkUnused(group);
-      // A new group of a queue would run its finished jobs again.
-      if (group.isQueue) {
+      if (this.#groups.outlivesDeletion(group)) {
         this.#groups.core.setPaused(group, false);
         this.#groups.core.setRetired(group, true);
       } else {
