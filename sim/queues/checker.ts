@@ -3,13 +3,25 @@
  * exempt records that the operator has deleted. `ledger.ts` has U4 and U5.
  *
  * - U1: a removal deletes no record that a stored group has not finished, and with `keep` none of a topic without groups.
+ *   A held job can have a copy instead, which must then stay.
  * - U2: no reset, redrive or new group begins at a deleted record, and no group skips one.
  * - U6: a removal deletes no record that is assigned to a Kafka group without a commit, even if its member is gone.
  */
-import { CONSUMERS_TOPIC, decodeBatch, ENTRY_TYPE, GROUPS_TOPIC } from "../../src/base/index.ts";
+import {
+  CONSUMERS_TOPIC,
+  decodeBatch,
+  ENTRY_TYPE,
+  GROUPS_TOPIC,
+  HELD_TOPIC,
+} from "../../src/base/index.ts";
 import type { Entry } from "../../src/base/index.ts";
-import { DEAD_LETTERS, replay } from "../../src/groups/consumers/core/index.ts";
-import type { StoredGroups } from "../../src/groups/consumers/core/index.ts";
+import {
+  DEAD_LETTERS,
+  emptyState,
+  field,
+  isHeld,
+  replay,
+} from "../../src/groups/consumers/core/index.ts";
 import { GroupTable } from "../../src/groups/kafka/core/index.ts";
 import { decodeRemovals, TopicTable } from "../../src/storage/log/index.ts";
 import type { Partition } from "../../src/storage/log/index.ts";
@@ -28,16 +40,27 @@ interface Position {
   readonly mayBeDeleted?: boolean;
 }
 
+/** A retrying, postponed or redriven job. */
+interface HeldJob {
+  readonly groupId: number;
+  /** `DEAD_LETTERS` if it runs from its letter. */
+  readonly partition: number;
+  readonly offset: number;
+  /** The offset of its copy in `HELD_TOPIC`, or -1. */
+  readonly copy: number;
+}
+
 export class QueueChecker {
   readonly topics: TopicTable = new TopicTable();
   readonly jobs: JobLedger;
-  readonly #workers: StoredGroups = new Map();
+  readonly #workers = emptyState();
   readonly #kafka = new GroupTable();
   readonly #report: Report;
   readonly #history: ClientHistory;
   readonly #count: (event: string) => void;
   /** The last entry that this log shares with the log that the clients use. */
   readonly #sharedIndex: number;
+  #held: readonly HeldJob[] = [];
 
   constructor(
     history: ClientHistory,
@@ -66,6 +89,7 @@ export class QueueChecker {
       const from = this.topics.partition(removal);
       if (from === undefined || removal.offset <= from.lowestOffset) continue;
       if (this.kept.includes(from)) this.#checkRemoval(from, removal.offset);
+      if (from.topic.name === HELD_TOPIC) this.#checkCopies(removal.offset);
       this.#checkAssignments(from, Math.min(entry.index - 1, this.#sharedIndex));
       this.jobs.removed(from, removal.offset, entry.appendedAt);
     }
@@ -81,7 +105,15 @@ export class QueueChecker {
         if (name === CONSUMERS_TOPIC) replay(this.#workers, value, offset);
         else if (key === null) this.#kafka.apply({ payload: value, appendedAt: entry.appendedAt });
       }
+      this.#held = heldJobsIn(this.#workers.rows);
       this.#checkPositions();
+    }
+  }
+
+  #checkCopies(lowestOffset: number): void {
+    for (const { copy } of this.#held) {
+      if (copy < 0 || copy >= lowestOffset) continue;
+      this.#report("U1", `record ${copy} of ${HELD_TOPIC} is deleted, but is the copy of a job`);
     }
   }
 
@@ -127,7 +159,7 @@ export class QueueChecker {
         this.#report("U2", `${group} is at the deleted offset ${offset} of ${nameOf(partition)}`);
       }
     }
-    for (const { value, sources } of this.#workers.values()) {
+    for (const { value, sources } of this.#workers.groups.values()) {
       for (const [partition, source] of sources) {
         if (source.value.skipped === 0 || this.#deletedBefore(value.topic, partition) > 0) continue;
         const mayExpire =
@@ -142,17 +174,24 @@ export class QueueChecker {
 
   #positionsIn(of: Partition): Position[] {
     const positions: Position[] = [];
-    for (const { value, sources } of this.#workers.values()) {
+    for (const { value, sources } of this.#workers.groups.values()) {
       const isDeadTopic = of.topic.name === `${value.topic}.${value.name}.dead`;
       if (!isDeadTopic && value.topicId !== of.topicId) continue;
-      const source = sources.get(isDeadTopic ? DEAD_LETTERS : of.partition);
-      const { cursor = 0, redriveTo = 0 } = source?.value ?? {};
+      if (value.isStandby === true) continue;
+      const partition = isDeadTopic ? DEAD_LETTERS : of.partition;
+      const source = sources.get(partition);
+      const held = this.#held.filter(
+        (job) => job.groupId === value.id && job.partition === partition,
+      );
       const fronts = [...(source?.lanes.values() ?? [])].filter(({ count }) => count > 0);
-      const next = isDeadTopic && cursor >= redriveTo ? Infinity : cursor;
-      positions.push({
-        group: value.name,
-        offset: Math.min(next, ...fronts.map(({ from }) => from)),
-      });
+      const needed = [
+        ...held.map(({ offset }) => offset),
+        ...fronts.map(({ from }) => from),
+      ].filter((offset) => !held.some((job) => job.offset === offset && job.copy >= 0));
+      const next = isDeadTopic
+        ? (source?.spans.wanted?.next(0) ?? Infinity)
+        : (source?.value.cursor ?? 0);
+      positions.push({ group: value.name, offset: Math.min(next, ...needed) });
     }
     for (const group of isKeep(of) ? this.#kafka.groupIdsIn(of.topicId) : []) {
       const { offset = 0, metadata = OF_CLIENT } = this.#kafka.offset(group, of) ?? {};
@@ -160,6 +199,22 @@ export class QueueChecker {
     }
     return positions;
   }
+}
+
+function heldJobsIn(rows: field.Rows): HeldJob[] {
+  const jobs: HeldJob[] = [];
+  for (let row = 0; row < rows.end; row++) {
+    if (!isHeld(rows.stateOf(row))) continue;
+    const groupId = rows.get(row, field.GROUP_ID);
+    const content = rows.get(row, field.CONTENT);
+    const partition = rows.get(row, field.PARTITION);
+    jobs.push(
+      rows.has(row, field.HAS_LETTER)
+        ? { groupId, partition: DEAD_LETTERS, offset: content, copy: -1 }
+        : { groupId, partition, offset: rows.get(row, field.OFFSET), copy: content },
+    );
+  }
+  return jobs;
 }
 
 function isKeep({ topic }: Partition): boolean {

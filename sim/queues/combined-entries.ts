@@ -5,7 +5,7 @@
  */
 import { chance, CONSUMERS_TOPIC, decodeBatch, ProglogError } from "../../src/base/index.ts";
 import type { Entry, Random } from "../../src/base/index.ts";
-import { replay, type StoredGroups } from "../../src/groups/consumers/core/index.ts";
+import { emptyState, replay } from "../../src/groups/consumers/core/index.ts";
 import { offsetsOf, TopicTable } from "../../src/storage/log/index.ts";
 import type { ReplicaCluster } from "../replica/cluster.ts";
 import { partsOf } from "../replica/content.ts";
@@ -27,7 +27,7 @@ export class CombinedEntries {
   readonly #stage: Stage;
   readonly #random: Random;
   readonly #topics = new TopicTable();
-  readonly #groups: StoredGroups = new Map();
+  readonly #state = emptyState();
 
   constructor(stage: Stage) {
     this.#stage = stage;
@@ -60,9 +60,9 @@ export class CombinedEntries {
     );
     if (states.length === 0) return;
     for (const { offset, value } of states.flatMap(({ batch }) => decodeBatch(batch))) {
-      if (value !== null) replay(this.#groups, value, offset);
+      if (value !== null) replay(this.#state, value, offset);
     }
-    for (const { value: group, sources } of this.#groups.values()) {
+    for (const { value: group, sources } of this.#state.groups.values()) {
       for (const [partition, { value, lanes }] of sources) {
         const { topicId } = group;
         const stableOffset = this.#topics.partition({ topicId, partition })?.stableOffset;

@@ -3,10 +3,10 @@
  * worker acknowledges a job that never ran.
  *
  * - U4: every acknowledged job runs, or has a dead letter, or is removed by an explicit command. An order has
- *   run when its output is committed, which happens at most once.
+ *   run when its output is committed, which happens at most once. Until then, its record or a copy in `HELD_TOPIC` stays.
  * - U5: the last dead letter of a job that never ran is deleted only after a discard, or by its topic's own limit.
  */
-import { decodeBatch } from "../../src/base/index.ts";
+import { decodeBatch, HELD_TOPIC } from "../../src/base/index.ts";
 import type { Partition } from "../../src/storage/log/index.ts";
 import type { Report } from "../checkers/index.ts";
 import { DEAD_ORDERS, idOf, JOB_TOPICS, jobName, ORDERS, PARCELS } from "./jobs.ts";
@@ -20,9 +20,11 @@ interface Job {
   hasOutput?: boolean;
   isDeleted?: boolean;
   lastLetter?: Copy;
+  /** The number of its records that exist, including those in `HELD_TOPIC`. */
+  records: number;
 }
 
-/** A job's record, or one of its dead letters. */
+/** A job's record, its copy in `HELD_TOPIC`, or one of its dead letters. */
 interface Copy {
   readonly job: Job;
   readonly offset: number;
@@ -34,6 +36,8 @@ export class JobLedger {
   readonly #report: Report;
   readonly #count: (event: string) => void;
   readonly #jobs = new Map<string, Job>();
+  /** By the key that a job's copy has. */
+  readonly #byPosition = new Map<string, Job>();
   readonly #live = new Map<string, Copy[]>();
 
   constructor(history: ClientHistory, report: Report, count: (event: string) => void) {
@@ -61,6 +65,7 @@ export class JobLedger {
 
   appended(to: Partition, batch: Uint8Array, appendedAt: number): void {
     const { topic } = to;
+    if (topic.name === HELD_TOPIC) this.#copied(to, batch, appendedAt);
     const isLetter = topic.name === DEAD_ORDERS;
     if (!isLetter && !JOB_TOPICS.some((name) => name === topic.name)) return;
     for (const { offset, value } of decodeBatch(batch)) {
@@ -68,13 +73,16 @@ export class JobLedger {
       if (value === null) continue;
       const id = idOf(value);
       const name = jobName(isLetter ? ORDERS : topic.name, id);
-      const job = this.#jobs.get(name) ?? { name };
+      const job = this.#jobs.get(name) ?? { name, records: 0 };
       const copy: Copy = { job, offset, appendedAt };
       this.#jobs.set(name, job);
       this.#liveIn(to).push(copy);
       if (isLetter) {
         job.lastLetter = copy;
         this.#count("deadLetters");
+      } else {
+        job.records += 1;
+        this.#byPosition.set(`${to.topicId}/${to.partition}/${offset}`, job);
       }
       const order = topic.name === PARCELS ? this.#jobs.get(jobName(ORDERS, id)) : undefined;
       if (order?.hasOutput === true) this.#report("U4", `${order.name} has a second output`);
@@ -91,14 +99,29 @@ export class JobLedger {
     }
   }
 
+  #copied(to: Partition, batch: Uint8Array, appendedAt: number): void {
+    for (const { offset, key, headers } of decodeBatch(batch)) {
+      const job = this.#byPosition.get(Buffer.from(key ?? []).toString());
+      // An error has the same key, but no headers.
+      if (job === undefined || headers.length === 0) continue;
+      job.records += 1;
+      this.#liveIn(to).push({ job, offset, appendedAt });
+    }
+  }
+
   #recordRemoved({ topic, partition }: Partition, { job, offset }: Copy): void {
+    job.records -= 1;
     if (this.#isSettled(job)) return;
     if (topic.name === ORDERS && offset < (this.#history.deletedBefore.get(partition) ?? 0)) {
       job.isDeleted = true;
       this.#count("deletedJobs");
       return;
     }
-    const what = `${job.name} is deleted from offset ${offset} of partition ${partition}`;
+    if (job.records > 0) {
+      this.#count("jobsInCopies");
+      return;
+    }
+    const what = `${job.name} is deleted from offset ${offset} of ${topic.name}/${partition}`;
     this.#report("U4", `${what}, but it never ran and has no dead letter`);
   }
 

@@ -8,6 +8,7 @@ const RARE_STATES = [
   "skipsAcrossPartitions",
   ...["plain", "inRounds", "lostLeaders", "failedWrites"].map((name) => `combined.${name}`),
   "deletedJobs",
+  "jobsInCopies",
   "discardedLetters",
   "expiredLetters",
   "assignments.classic",
