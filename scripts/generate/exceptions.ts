@@ -260,7 +260,6 @@ const SCHEDULE_EXCEPTIONS: Exceptions = {
   "ScheduleChange.time_zone": { absent: "omitted" },
 
   "ScheduleResult.is_job_id": { absent: "omitted" },
-  "ScheduleResult.held_by": { absent: "omitted" },
   "ScheduleResult.offset": { absent: "omitted" },
   "ScheduleResult.partition": { absent: "omitted" },
   "ScheduleResult.receipt": { absent: "omitted" },

@@ -1,4 +1,3 @@
-import { groupLanesMax } from "../../src/groups/consumers/core/limits.ts";
 import * as agentLimits from "../../src/agent/limits.ts";
 import * as baseLimits from "../../src/base/limits.ts";
 import * as gossipLimits from "../../src/cluster/gossip/limits.ts";
@@ -109,7 +108,6 @@ export function consumerLimitTable(): string {
       ["outputs of one record, or jobs that its handler adds", count(baseLimits.workOutputsMax)],
       ["their keys, values and headers together", bytes(baseLimits.workOutputsBytesMax)],
       ["the same, including ids and framing", bytes(baseLimits.framedOutputsBytesMax)],
-      ["keys of a group that are in progress, stuck or postponed", count(groupLanesMax)],
     ],
   );
 }

@@ -309,10 +309,7 @@ export const backoffMsMax: number = 5 * 60_000;
 export const laneDelayMsMax: number = 7 * 24 * 60 * 60_000;
 /** A consumer group stores the error message of a failed handler in its state, truncated to this size. */
 export const laneErrorBytesMax = 1_024;
-/**
- * Dead letters to redrive or discard are selected by a list of offset ranges. This is the maximum number of ranges in
- * such a list, both in a request and in a consumer group's stored state.
- */
+/** The maximum number of offset ranges in one request's list of dead letters to redrive, or to discard. */
 export const letterRangesMax = 1_000;
 
 /**

@@ -82,13 +82,12 @@ async function add(context: OperatorContext, options: AddOptions): Promise<void>
   const { signal } = context;
   await using client = connectTo(context, options);
   await checkKeepsJob(context, client, await findQueue(context, client, options));
-  const { duplicate, heldBy } = await client
+  const { duplicate } = await client
     .topic(topic, { partition: ALL_PARTITIONS })
     .produce({ key, value: data }, { jobId: id, priority, delayMs, at, signal });
-  context.print({ id, duplicate, heldBy }, printable(id));
+  context.print({ id, duplicate }, printable(id));
   if (duplicate && !context.json) {
-    const holder = heldBy ? ` in the group ${heldBy}` : "";
-    notice(context, `nothing was added, because a job with this id is unfinished${holder}`);
+    notice(context, "nothing was added, because a job with this id is unfinished");
   }
 }
 

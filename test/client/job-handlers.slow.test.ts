@@ -102,17 +102,18 @@ test("gRPC reads the two's complement of a delay as 0", () => {
   }
 });
 
-test("an output with its job's own id fails a test, unless it goes to another topic", async (t) => {
-  t.mock.method(process, "emitWarning", () => undefined);
+test("a handler can add a job with its own id, without a warning", async () => {
   await using server = await startTestServer(OPTIONS);
   const jobs = server.client().topic("jobs");
+  let runs = 0;
   void jobs.consumer("workers").run((record) => {
-    record.produce(record.text(), JOB, { jobId: record.jobId, delayMs: HOUR_MS });
+    runs += 1;
+    record.produce("jobs", JOB, { jobId: record.jobId, delayMs: HOUR_MS });
   });
-  await jobs.produce({ value: "next" }, { jobId: "a" });
+  await jobs.produce(JOB, { jobId: "a" });
   await server.idle();
-  await jobs.produce({ value: "jobs" }, { jobId: "b" });
-  await assert.rejects(server.idle(), /the job "b" .* duplicate.* postpone/);
+  await server.advance(HOUR_MS);
+  assert.equal(runs, 2);
 });
 
 test("work() rejects a start position instead of running the jobs before it", async () => {

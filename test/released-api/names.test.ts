@@ -7,7 +7,12 @@ import { observeNames } from "./names.ts";
 type Names = Readonly<Record<string, readonly string[]>>;
 
 /** What this version has removed on purpose. Each entry needs an upgrade step. */
-const REMOVED = ["BookProduceResponse: .warnings[] string", "ProduceResponse: .warnings[] string"];
+const REMOVED = [
+  "BookProduceResponse: .warnings[] string",
+  "ProduceResponse: .warnings[] string",
+  "ScheduleResponse: .results![].held_by string",
+  "log.v1.ScheduleResult: 9 held_by 1 9",
+];
 
 function lostOf(before: Names, now: Names): string[] {
   // A required query parameter or field of a request may become optional, because every earlier request stays valid.

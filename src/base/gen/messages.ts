@@ -1056,7 +1056,7 @@ export interface GetJobStateRequest {
 
 /** The state of a record in a worker group. */
 export interface JobReport {
-  /** `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has been deleted. */
+  /** `unknown` if there is no such job, or the server has no record of its outcome. */
   readonly state: JobState;
   /** The record's partition. */
   readonly partition: number;
@@ -1064,7 +1064,7 @@ export interface JobReport {
   readonly offset: number;
   /** The attempts so far, including a running one. Absent for a finished record. */
   readonly attempts?: number;
-  /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
+  /** The last error, or why the server has cancelled the job. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
   readonly error?: string;
   /** For a delayed, retrying or postponed job: when its next attempt is due, in milliseconds since 1970. */
   readonly nextAttemptAtMs?: number;
@@ -1072,7 +1072,7 @@ export interface JobReport {
   readonly receipt?: string;
   /** The job's id, if it has one. */
   readonly jobId?: string;
-  /** For a dead job: the offset of its letter in the dead-letter queue. */
+  /** For a dead job: the offset of its letter in the dead-letter queue. Absent once the letter is deleted. */
   readonly letterOffset?: number;
   /** For an active job: the JSON text that its handler last reported. */
   readonly progress?: string;
@@ -1185,7 +1185,7 @@ export interface ListJobsRequest {
   readonly limit?: number | undefined;
   /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
   readonly search?: string | undefined;
-  /** Also lists the dead letters that no longer belong to a job, such as those from before a reset, which have no position. Redriven jobs then have a `letter_offset` too. */
+  /** Also lists the dead letters that no longer belong to a job, such as those of jobs that a reset has replayed. They have no position. Redriven jobs then have a `letter_offset` too. */
   readonly allLetters?: boolean | undefined;
   /** With the state `waiting`: `delayed` lists only the delayed and postponed jobs, which have a `next_attempt_at_ms`, and `queued` only the others. */
   readonly only?: string | undefined;
@@ -1513,7 +1513,7 @@ export interface ScheduleChange {
   readonly dedupeMs?: number | undefined;
   /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. The suffix ";skip" in `cron` has the same effect. */
   readonly overlap?: string | undefined;
-  /** The change is dropped while a job with this id is delayed, or some group has not ended it. It excludes `id` and `cron`. A `cron` of ";job" is ignored. */
+  /** The change is dropped until the job with this id has ended in the topic's oldest group. It excludes `id` and `cron`. A `cron` of ";job" is ignored. */
   readonly jobId?: string | undefined;
   /** A random string that makes a change with `job_id` safe to retry. A change with the same `job_id` and token returns the job that the first one added, even if that job has ended. */
   readonly callToken?: string | undefined;
@@ -1666,8 +1666,6 @@ export interface ScheduleResult {
   readonly partition?: number;
   /** Distinguishes the topic from earlier ones with the same name. Set with `offset`. */
   readonly topicEpoch?: number;
-  /** For a duplicate by `job_id` whose job some group has ended: a group that has not, and that therefore holds the id. Empty if the caller may not list that group. */
-  readonly heldBy?: string;
 }
 
 /** The request and the response of each method. */
@@ -1728,7 +1726,7 @@ export interface ControlMethods {
   DescribeGroup: { readonly request: DescribeGroupRequest; readonly response: GroupDetails };
   /** Changes the committed offsets of a consumer group without members, so that its next consumers continue there. */
   ResetGroup: { readonly request: ResetGroupRequest; readonly response: ResetGroupResponse };
-  /** Deletes a consumer group without members, with its committed offsets. If a worker group consumes several topics, delete it from each topic by calling ResetGroup with GROUP_POSITION_NONE. */
+  /** Deletes a consumer group without members, with its committed offsets. If a worker group consumes several topics, delete it from each topic by calling ResetGroup with GROUP_POSITION_NONE. A queue's group is only hidden, and keeps its progress. */
   DeleteGroup: { readonly request: DeleteGroupRequest; readonly response: DeleteGroupResponse };
   /** Redrives all records that are now in a group's dead-letter queue. */
   RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };

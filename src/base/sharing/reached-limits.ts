@@ -49,15 +49,11 @@ const REMEDIES = {
   group_size: "Split the group, or reduce its member count, topic count or metadata size.",
   consumer_groups: DELETE_GROUPS as string,
   consumer_partitions: DELETE_GROUPS as string,
-  consumer_cancellations:
-    "Let the group's workers finish the jobs before the cancelled ones, or cancel those too.",
-  consumer_letters:
-    "Redrive or discard the remaining dead letters to close the gaps between the offset ranges you have already handled.",
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
   job_waits: "Wait for fewer jobs at a time.",
   job_ids:
-    "Run the consumers of the topic with the most unfinished job ids, delete its abandoned groups, or give the servers more memory. The leader logs that topic in the table.nearly-full event.",
+    "Run or repair the consumers of the topic with the most unfinished job ids and retries, or give the servers more memory. The leader logs that topic in the table.nearly-full event.",
   dedupe_ids:
     "Shorten dedupeMs for the topic with the most deduplication ids. The leader logs that topic in the table.nearly-full event.",
   backlog_bytes:

@@ -132,9 +132,14 @@ export function define(command: Command, run: Run): void {
       "after",
       "\nStop the group's consumers first. When restarted, they will resume from the new offsets.\nA time refers to record timestamps, as in Kafka.\nWith --order alone, each partition continues at its lowest unfinished offset.",
     );
-  addNamed("delete", "delete an empty group and its committed offsets", deleteGroup).addOption(
-    topicOption("delete only this topic's offsets; members must not be subscribed to it"),
-  );
+  addNamed("delete", "delete an empty group and its committed offsets", deleteGroup)
+    .addOption(
+      topicOption("delete only this topic's offsets; members must not be subscribed to it"),
+    )
+    .addHelpText(
+      "after",
+      "\nA queue's group is only hidden until the queue is opened again. It keeps its progress and dead jobs.\nTo run its jobs again, use proglog group reset.",
+    );
   addNamed("pause", "pause delivery to a proglog consumer group", pausing(true))
     .addOption(topicOption(ONLY_TOPIC))
     .addHelpText(
@@ -408,6 +413,12 @@ async function deleteGroup(
   if (kept !== undefined) {
     const days = counted(Math.floor(kept.dead_kept_ms / 86_400_000), "day");
     out.line(`its dead letters in ${kept.dead_topic} will be kept for ${days} and then deleted`);
+  }
+  // The description does not say whether the group is a queue's, but queues have such names by default.
+  if (read !== undefined && group.endsWith("-workers")) {
+    terminal.say(
+      "a queue's group keeps its progress and dead jobs, and returns when the queue is opened",
+    );
   }
   const positions = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
   const count = `${before?.omitted === 0 ? "" : "at least "}${counted(offsets.length, "committed offset")}`;

@@ -99,8 +99,8 @@ export interface ProduceAnswer {
    */
   readonly receipt?: string;
   /**
-   * For a duplicate by `jobId` whose job some group has ended: a group that has not, and that therefore holds the id.
-   * If that group is abandoned, delete it. Absent if the client may not list the group.
+   * Never set, because only one group of a topic holds its ids.
+   * @deprecated
    */
   readonly heldBy?: string;
 }

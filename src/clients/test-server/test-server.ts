@@ -89,9 +89,7 @@ export interface TestServerOptions {
    * With `"manual"`, the server's time moves only with `advance`, and retries have no jitter. Delays,
    * retries, schedules, deduplication, `ratePerSecond` and retention are then exact to the millisecond, and
    * independent of the machine's speed. Leases, sessions, elections, quotas and timeouts still use real time.
-   * As in production, a new leader starts without credit for `ratePerSecond`, and remembers ended job ids
-   * for another day. If the server has more than 1,024 unfinished jobs, a job that ends before older ones
-   * can be remembered for up to 25 hours instead of 24.
+   * As in production, a new leader starts without credit for `ratePerSecond`.
    * `Date.now()` does not follow this clock, so compute `at` from `server.now()`, or set `fakeDate`.
    * @defaultValue `"real"`: the clock also runs by itself
    */

@@ -63,7 +63,9 @@ export function JobRows(props: JobRowsProps): VNode {
   ).data;
   const failedAtMsOf = useFailureTimes(
     deadTopic,
-    jobs.filter((job) => job.state === "dead" && readableTopicOf(queue, job)).map(letterOf),
+    jobs
+      .filter((job) => job.state === "dead" && job.stored?.redriven && readableTopicOf(queue, job))
+      .map(letterOf),
   );
   const row = (job: Job, at: number): VNode => {
     const isMatch = startsWithMatch && at === 0;
@@ -102,7 +104,7 @@ export function JobRows(props: JobRowsProps): VNode {
               <Badge tone={priority === "high" ? "accent" : undefined}>{priority} priority</Badge>
             )}
           </div>
-          {(state !== "dead" || source !== undefined) && (
+          {(state !== "dead" || (source !== undefined && stored?.redriven)) && (
             <p class="muted">{timingOf(job, lane, failedAtMsOf(letterOf(job)))}</p>
           )}
           <p class="faint">{facts.filter(Boolean).join(" · ")}</p>

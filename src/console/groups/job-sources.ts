@@ -92,10 +92,12 @@ export function newestLetters(
   };
 }
 
-/** A discarded job stays dead, but is no longer listed, and cannot be redriven. */
+/** A job whose letter was discarded or deleted stays dead, but is no longer listed, and cannot be redriven. */
 export function isDiscarded({ topic: { settled = [] } }: Queue, { state, stored }: Job): boolean {
-  const offset = state === "dead" ? (stored?.offset ?? -1) : -1;
-  return settled.some(({ from, to }) => from <= offset && offset < to);
+  if (state !== "dead") return false;
+  // Without a letter, `stored` is the position of the job's record.
+  if (stored?.redriven !== true) return true;
+  return settled.some(({ from, to }) => from <= stored.offset && stored.offset < to);
 }
 
 /** The topic that stores a job. Undefined if the job is delayed, or the client may not read it. */

@@ -91,7 +91,6 @@ const GROUP_WARNING_CODES: ReadonlySet<string> = new Set([
   "consumer-stuck",
   "keys-stuck",
   "handler-slow",
-  "job-ids-blocked",
   "dead-letters",
 ]);
 

@@ -1101,7 +1101,6 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [8, "is_job_id", "bool", { absent: "omitted" }],
     [20, "partition", "uint32", { isOptional: true, absent: "omitted" }],
     [21, "topic_epoch", "uint64", { isOptional: true, absent: "omitted" }],
-    [9, "held_by", "string", { absent: "omitted" }],
   ],
   "ScheduleResponse": [
     [1, "results", "message", { message: "ScheduleResult", isList: true }],

@@ -13,8 +13,8 @@ function prefixOf(topic: string): string {
 }
 
 export function addedJob(topic: string, id: string, result: ScheduleResult): AddedJob {
-  const { duplicate, heldBy, partition = 0, offset, receipt } = result;
-  const job = heldBy ? { id, duplicate, heldBy } : { id, duplicate };
+  const { duplicate, partition = 0, offset, receipt } = result;
+  const job = { id, duplicate };
   if (!receipt) return job;
   const position = offset === undefined ? "" : `${partition}:${offset}:`;
   // The reference is not enumerable, so that logs and comparisons show only the outcome of the call.

@@ -274,7 +274,8 @@ export class Queue<Input = unknown, Output = Input> {
     if (reference === undefined) return false;
     if (await this.#change("CancelJob", reference, signal)) return true;
     const found = await queue.ports.jobs.state(queue, this.group, reference, signal);
-    if (found.state !== "dead") return false;
+    // A job stays dead after its letter was deleted.
+    if (found.letterOffset === undefined) return false;
     const discard = [{ from: found.letterOffset, to: found.letterOffset + 1 }];
     const change = { topic: this.name, discard, signal };
     return (await queue.admin.changeGroup(this.group, change)).discarded > 0;

@@ -103,15 +103,18 @@ export interface AddedJob {
   readonly id: string;
   /** True if nothing was added, because an unfinished job has this id. */
   readonly duplicate: boolean;
-  /** For a duplicate in a topic with several groups: one that has not finished the job, if another one has. */
+  /**
+   * Never set, because only one group of a topic holds its ids.
+   * @deprecated
+   */
   readonly heldBy?: string;
   /** Identifies the job. It is included in JSON, but is not enumerable, so copy it explicitly: `{ id, reference }`. */
   readonly reference?: string;
 }
 
 /**
- * The last four states are _ended_. `delayed` includes postponed jobs. A job is `unknown` once the data that would show
- * its outcome has been deleted.
+ * The last four states are _ended_. `delayed` includes postponed jobs. A job is `unknown` if it was never added, or
+ * the server has forgotten it.
  */
 export type QueueJobState =
   "waiting" | "delayed" | "active" | "retrying" | "finished" | "dead" | "cancelled" | "unknown";
@@ -132,7 +135,10 @@ export interface QueueJob<Data> {
   readonly attempts?: number;
   /** For an active job: the last value that its handler passed to `progress()`. */
   readonly progress?: unknown;
-  /** The last error. For a dead job, it needs the permission `consume` for the dead-letter queue. */
+  /**
+   * The last error, or why the server has cancelled the job. For a dead job, it needs the permission `consume` for the
+   * dead-letter queue.
+   */
   readonly error?: string;
   /** For a delayed or retrying job: when it is due. */
   readonly nextAttemptAt?: Date;
@@ -207,7 +213,7 @@ export interface ActiveJob<Data> {
   readonly reject: (reason?: string | Error) => void;
   /**
    * Adds a job to a queue in the same cluster, in the commit that finishes this one, and therefore exactly once. Nothing
-   * is added if the handler throws, postpones or rejects. This job's own id is a duplicate: use `postpone` to poll.
+   * is added if the handler throws, postpones or rejects. The new job can have this job's id.
    *
    * @throws `INVALID_ARGUMENT` for invalid data or options.
    */

@@ -8,7 +8,6 @@ import {
   NOT_RETRYABLE,
   printable,
   ProglogError,
-  type WorkOutput,
 } from "#base";
 import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
@@ -85,20 +84,6 @@ export class Problems {
   reportRecordError(error: unknown, record: Delivery | undefined, text: () => string): void {
     if (this.#listener === undefined) this.#unhandled(error, text);
     else void this.#call(this.#listener, error, record);
-  }
-
-  /**
-   * Warns of an output that has its job's own id. The server drops it as a duplicate, so a job that plans its next run
-   * would stop silently. `onError` does not get this, because the record has not failed.
-   */
-  checkOutputs(topic: string, record: Delivery, outputs: readonly WorkOutput[]): void {
-    const hasOwnId = (output: WorkOutput): boolean =>
-      output.delay?.jobId !== undefined &&
-      output.topic === topic &&
-      output.delay.jobId === record.jobId;
-    if (!outputs.some(hasOwnId)) return;
-    const message = `the handler of the job ${JSON.stringify(record.jobId)} has added a job with the same id, which is dropped as a duplicate, because the job is still active: to run it again later, call postpone(ms), or use another id`;
-    this.#unhandled(new ProglogError("INVALID_ARGUMENT", message), () => message);
   }
 
   async #call(listener: ConsumerErrorListener, error: unknown, record?: Delivery): Promise<void> {

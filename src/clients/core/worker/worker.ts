@@ -547,7 +547,6 @@ export class Worker {
         const result = { lease, offset, outcome: "done", outputs } as const;
         this.#exchange.add(result, outputSizes.framedBytes, this.#retries?.limitsOf(record));
         this.#retries?.queued(result, record, undefined);
-        this.#problems.checkOutputs(this.#options.topic, record, outputs);
       }
     }
   }

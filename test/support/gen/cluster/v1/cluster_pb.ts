@@ -3943,8 +3943,7 @@ export const EndedJobsSchema: GenMessage<EndedJobs> = /*@__PURE__*/
  */
 export type JobReport = Message<"cluster.v1.JobReport"> & {
   /**
-   * `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has
-   * been deleted.
+   * `unknown` if there is no such job, or the server has no record of its outcome.
    *
    * @generated from field: cluster.v1.JobState state = 1;
    */
@@ -3972,7 +3971,8 @@ export type JobReport = Message<"cluster.v1.JobReport"> & {
   attempts: number;
 
   /**
-   * The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue.
+   * The last error, or why the server has cancelled the job. To see a dead letter's error, you need the permission
+   * `consume` for the dead-letter queue.
    *
    * @generated from field: string error = 5;
    */
@@ -4000,7 +4000,7 @@ export type JobReport = Message<"cluster.v1.JobReport"> & {
   jobId: string;
 
   /**
-   * For a dead job: the offset of its letter in the dead-letter queue.
+   * For a dead job: the offset of its letter in the dead-letter queue. Absent once the letter is deleted.
    *
    * @generated from field: optional uint64 letter_offset = 9;
    */
@@ -4446,8 +4446,8 @@ export type ListJobsRequest = Message<"cluster.v1.ListJobsRequest"> & {
   search: string;
 
   /**
-   * Also lists the dead letters that no longer belong to a job, such as those from before a reset, which have no
-   * position. Redriven jobs then have a `letter_offset` too.
+   * Also lists the dead letters that no longer belong to a job, such as those of jobs that a reset has replayed. They
+   * have no position. Redriven jobs then have a `letter_offset` too.
    *
    * @generated from field: bool all_letters = 6;
    */
@@ -6261,7 +6261,8 @@ export const Cluster: GenService<{
   },
   /**
    * Deletes a consumer group without members, with its committed offsets. If a worker group consumes several topics,
-   * delete it from each topic by calling ResetGroup with GROUP_POSITION_NONE.
+   * delete it from each topic by calling ResetGroup with GROUP_POSITION_NONE. A queue's group is only hidden, and keeps
+   * its progress.
    *
    * @generated from rpc cluster.v1.Cluster.DeleteGroup
    */
