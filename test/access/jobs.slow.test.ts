@@ -110,25 +110,3 @@ test("cancelling, retrying and listing jobs", async (t) => {
   await ok("POST /v1/jobs/cancel-all?topic=mail", { group, state: "delayed" });
   assert.match(await ok(COUNTS), /"delayed":0/);
 });
-
-test("a duplicate names the group that holds its id only to clients that may list that group", async (t) => {
-  const policy = `${POLICY}p, both, mail, produce, allow\np, both, mail, consume, allow\n`;
-  const { as } = await startGuarded(t, policy, { servers: 2, model: DENY_MODEL });
-  const root = await as("root");
-  await root.control("CreateTopic", { name: "mail", settings: {} });
-  const add = async (name: string): Promise<string> => {
-    const changes = [{ job_id: "a", record: { value: "job" } }];
-    return (await (await as(name)).http("POST /v1/schedule?topic=mail", { changes })).text;
-  };
-  const WORK = "POST /v1/work?topic=mail&group=";
-  await add("writer");
-  await root.http(`${WORK}legacy`, { max_leases: 0 });
-  const { text } = await root.http(`${WORK}mailer`, { max_leases: 1, wait_ms: 20_000 });
-  const [{ lease }] = (JSON.parse(text) as { leases: [{ lease: string }] }).leases;
-  const results = [{ lease, offset: 0, outcome: "done" }];
-  await root.http(`${WORK}mailer`, { max_leases: 0, results });
-  assert.match(await add("both"), /"duplicate":true.*"held_by":"legacy"/);
-  const hidden = await add("writer");
-  assert.match(hidden, /"duplicate":true/);
-  assert.doesNotMatch(hidden, /legacy/);
-});

@@ -31,8 +31,8 @@ const OTHER_SOURCES: Readonly<Record<string, readonly string[]>> = {
   "agent/erasure/range-shares.ts": ["stored"],
   "cluster/replica/producers/transient-shares.ts": ["stored"],
   "groups/consumers/core/dispatcher.ts": ["stored", "stored"],
-  "groups/consumers/core/state.ts": ["stored", "stored", "stored", "stored", "stored"],
-  "groups/consumers/driver/job-ids/job-room.ts": ["stored", "stored"],
+  "groups/consumers/core/state.ts": ["stored", "stored", "stored"],
+  "groups/consumers/core/table/table.ts": ["stored", "stored"],
   "groups/consumers/driver/delays/delayed-topics.ts": ["stored", "stored"],
   "groups/consumers/driver/active-groups.ts": ["held by a group"],
   "groups/consumers/driver/waiting-results.ts": ["held by a group"],
@@ -50,7 +50,7 @@ const OTHER_LIMITS: Readonly<Record<string, readonly SharedLimit[]>> = {
   stored: [
     ...(["schemas", "partitions", "erasures", "erased_ranges", "producer_batches"] as const),
     ...(["transient_batches", "group_offsets", "group_members", "group_size"] as const),
-    ...(["consumer_groups", "consumer_cancellations", "consumer_letters", "job_ids"] as const),
+    ...(["consumer_groups", "job_ids"] as const),
     ...(["dedupe_ids", "backlog_bytes", "kept_bytes", "delayed_topics"] as const),
   ],
 };

@@ -12,10 +12,11 @@ import * as replicaLimits from "../../src/cluster/replica/limits.ts";
 import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
 import { Writer } from "../../src/cluster/replica/testing/sharing.ts";
 import { withReplica } from "../../src/cluster/replica/testing/sole-voter.ts";
-import { cancel, makeRoomToCancel } from "../../src/groups/consumers/core/cancel.ts";
+import { cancel } from "../../src/groups/consumers/core/cancel.ts";
+import { Dispatcher } from "../../src/groups/consumers/core/dispatcher.ts";
 import * as consumerLimits from "../../src/groups/consumers/core/limits.ts";
-import { chooseLetters } from "../../src/groups/consumers/core/redrive.ts";
-import { Fixture } from "../../src/groups/consumers/core/testing/fixture.ts";
+import { settleLetters } from "../../src/groups/consumers/core/redrive.ts";
+import { type Group, LANE_LIMITS } from "../../src/groups/consumers/core/state.ts";
 import { later, send, SMALL } from "../../src/groups/consumers/driver/testing/delays.ts";
 import { resultOf, Rig } from "../../src/groups/consumers/driver/testing/rig.ts";
 import { Lab } from "../../src/groups/kafka/core/testing/lab.ts";
@@ -247,49 +248,6 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
       assert.equal((await waiting).leases.length, 1);
     },
   },
-  consumer_cancellations: {
-    needsAuthentication: "forgetting a cancellation early would run its job",
-    run: async ({ filler, bystander }) => {
-      const { core } = new Fixture("key");
-      const cancelMany = (name: string, owner: string): void => {
-        const group = core.create(
-          { name, owner, topic: "t", topicId: 5, order: "key", epoch: 1 },
-          [0],
-        );
-        const [source = assert.fail()] = group.partitions;
-        for (let offset = 0; offset < 4_000; offset += 2) {
-          makeRoomToCancel(source, offset, core.all());
-          cancel(source, offset, undefined);
-        }
-      };
-      await fill(
-        "consumer_cancellations",
-        (at) => Promise.resolve().then(() => cancelMany(`g${at}`, filler)),
-        10,
-      );
-      cancelMany("billing", bystander);
-    },
-  },
-  consumer_letters: {
-    needsAuthentication: PERMANENT,
-    run: async ({ filler, bystander }) => {
-      const { core } = new Fixture("key");
-      const discard = times(baseLimits.letterRangesMax, (at) => ({ from: 2 * at, to: 2 * at + 1 }));
-      const choose = (name: string, owner: string): void => {
-        const group = core.create(
-          { name, owner, topic: "t", topicId: 5, order: "key", epoch: 1 },
-          [0],
-        );
-        chooseLetters(group, { topicId: 6, lowest: 0, end: Infinity }, { redrive: [], discard });
-      };
-      await fill(
-        "consumer_letters",
-        (at) => Promise.resolve().then(() => choose(`g${at}`, filler)),
-        10,
-      );
-      choose("billing", bystander);
-    },
-  },
   dedupe_ids: {
     needsAuthentication: "evicting an id early would store a duplicate",
     run: async ({ rig, filler, bystander }) => {
@@ -332,7 +290,29 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
   },
 };
 
+/** The calls that store spans. Each takes 100 of them, which cannot be merged while their jobs are unfinished. */
+const SPANS: Readonly<Record<string, (group: Group) => void>> = {
+  cancellations: ({ partitions: [source = assert.fail()] }) => {
+    for (let offset = 0; offset < 200; offset += 2) cancel(source, offset, undefined);
+  },
+  discards: (group) => {
+    const discard = times(100, (at) => ({ from: 2 * at, to: 2 * at + 1 }));
+    settleLetters(group, { topicId: 6, lowest: 0, end: 200 }, { redrive: [], discard }, () => 1);
+  },
+};
+
 describe("a bystander is served after one client has filled", () => {
+  for (const [name, store] of Object.entries(SPANS)) {
+    test(`job_ids with ${name}, with authentication: ${PERMANENT}`, async () => {
+      const core = new Dispatcher(LANE_LIMITS, { rowsMax: 0, spansMax: 4_000, seed: 1 });
+      const storeIn = (group: string, owner: string): void =>
+        store(
+          core.create({ name: group, owner, topic: "t", topicId: 5, order: "key", epoch: 1 }, [0]),
+        );
+      await fill("job_ids", (at) => Promise.resolve().then(() => storeIn(`g${at}`, "alice")));
+      storeIn("billing", "bob");
+    });
+  }
   for (const [name, { needsAuthentication, run }] of Object.entries(TABLES)) {
     const isAnonymous = needsAuthentication === undefined;
     test(isAnonymous ? name : `${name}, with authentication: ${needsAuthentication}`, () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { AgentConfig, AgentOptions } from "../../src/agent/index.ts";
-import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
+import { CONSUMERS_TOPIC, HELD_TOPIC } from "../../src/base/index.ts";
 import * as browser from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import type { Delivery } from "../../src/clients/node/index.ts";
@@ -89,7 +89,8 @@ test("retention stops at a postponed job, and its group is named", async (t) => 
   assert.match(await job("1"), /^dead\nattempts: 1\nlast error: .*no mailbox/);
   assert.match(await job("2"), /^waiting\nnext attempt: 2/);
   await client.truncateTopic("jobs");
-  assert.deepEqual([await retain("jobs"), await job("2")], [[5], "unknown\n"]);
+  assert.deepEqual(await retain("jobs"), [5]);
+  assert.match(await job("2"), /^cancelled\nlast error: .*record was deleted/);
 });
 
 test("a Kafka group counts in all partitions from its first commit", async (t) => {
@@ -212,6 +213,7 @@ test("new topics get the default retention, unless they or the Kafka defaults st
   }
   assert.deepEqual(limits, {
     [CONSUMERS_TOPIC]: ",",
+    [HELD_TOPIC]: ",",
     implicit: "86400000,4096",
     "implicit.mailer.dead": ",",
     own: "86400000,-1",

@@ -7,7 +7,6 @@ import {
   asTransactional,
   decodeBatch,
   delayedTopicOf,
-  JOB_ROWS_PARTITION,
   delayedTopicSettings,
   encodeBatch,
   ProglogError,
@@ -410,26 +409,6 @@ test("pending records are marked exactly only if a sample shows a gain", async (
   assert.deepEqual([rig.events(), heldBytes < 2 ** 20 + 1_650_000], [["skipped"], true]);
   await write([0, 1, 0]);
   assert.deepEqual(rig.events("removed_count"), ["finished 2400"]);
-});
-
-test("job ids are repacked even if a round removes little", async () => {
-  await using rig = await Rig.start({ limits: { recentMs: 1 } });
-  const { appends } = rig.leader.running;
-  const to = { topic: delayedTopicOf(1), partition: JOB_ROWS_PARTITION };
-  const settings = { "cleanup.policy": "compact", "segment.bytes": "1" };
-  await rig.cluster.wait(
-    appends.changeTopic({
-      kind: "create",
-      name: to.topic,
-      partitions: 3,
-      settings,
-      isOfServer: true,
-    }),
-  );
-  const records = Array.from({ length: 21 }, (_, at) => recordOf(`${at % 20}=1`));
-  await rig.cluster.wait(appends.appendBatch(encodeBatch(records, { nowMs: 1 }), { to }));
-  await rig.look();
-  assert.deepEqual(rig.events("removed_count"), ["finished 1"]);
 });
 
 test("aborted and open records replace nothing, and a round ends before an open transaction", async () => {
