@@ -117,6 +117,7 @@ export class LeaseChecker {
   readonly #latest = new Map<number, Item>();
   readonly #lastOfLane = new Map<string, Item>();
   readonly #unfinished = new Set<Item>();
+  readonly #erasedIds = new Set<number>();
   readonly #leases = new Map<string, Held>();
   readonly #leasesOfLane = new Map<string, Held[]>();
   readonly #firstSentMs = new Map<string, number>();
@@ -187,8 +188,17 @@ export class LeaseChecker {
     if (!hasCause) this.#report("W4", `${item.name} became a dead letter without cause: ${error}`);
     item.isDead = true;
     const letter = this.produced(place, id, key, true);
+    letter.isGone = this.#erasedIds.has(id);
     this.letters.push(letter);
     if (this.openRedrives > 0) this.chosen(letter);
+  }
+
+  /** An erasure ends the job, even if it runs from a dead letter. The real eraser also erases those letters. */
+  erased(place: Place): void {
+    const item = this.at(place);
+    this.#erasedIds.add(item.id);
+    item.isGone = true;
+    for (const letter of this.letters) letter.isGone ||= letter.id === item.id;
   }
 
   chosen(letter: Item): void {

@@ -8,7 +8,7 @@ import type { Violation } from "../checkers/index.ts";
 import { worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Turn } from "../world/index.ts";
-import { type GroupPlan, LeaseChecker } from "./checker.ts";
+import { type GroupPlan, LeaseChecker, type Place } from "./checker.ts";
 import { CommittedLog, type Partition } from "./log.ts";
 import { Operator } from "./operator.ts";
 import { failure } from "./server.ts";
@@ -345,7 +345,9 @@ class ConsumerRun implements Crew {
   #remove(): void {
     const from = this.#anyPartition();
     const offset = from.lowest + this.stage.below(from.end - from.lowest + 1);
-    this.#forget(from, from.lowest, offset);
+    for (const place of placesIn(from, from.lowest, offset)) {
+      for (const group of this.#groups) group.at(place).isGone = true;
+    }
     this.stage.log.removeBefore(from, offset);
   }
 
@@ -354,15 +356,13 @@ class ConsumerRun implements Crew {
     const index = from.batches.length - 1 - this.stage.below(5);
     const batch = from.batches[index];
     if (batch === undefined) return;
-    this.#forget(from, batchBaseOffset(batch), batchEndOffset(batch));
+    for (const place of placesIn(from, batchBaseOffset(batch), batchEndOffset(batch))) {
+      for (const group of this.#groups) group.erased(place);
+    }
     this.stage.log.erase(from, index);
   }
+}
 
-  #forget({ topic, partition }: Partition, from: number, to: number): void {
-    for (const group of this.#groups) {
-      for (let offset = from; offset < to; offset++) {
-        group.at({ topic, partition, offset }).isGone = true;
-      }
-    }
-  }
+function placesIn({ topic, partition }: Partition, from: number, to: number): Place[] {
+  return Array.from({ length: to - from }, (_, at) => ({ topic, partition, offset: from + at }));
 }
