@@ -5,9 +5,9 @@ export const DELAY_BUGS: readonly Mistake[] = [
   {
     name: "tombstone-in-later-entry",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "return log.append(record, kept.map(recordOfError), batches);",
+    find: "return log.append(entry, batches);",
     replace:
-      'const all = batches; const own = all.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); return log.append(record, [], all.filter((each) => !own.includes(each))).then(() => log.append(record, [], own));',
+      'const own = batches.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); return log.append(entry, batches.filter((each) => !own.includes(each))).then(() => log.append(entry, own));',
     why: "the next leader releases a record again",
   },
   {
@@ -48,8 +48,8 @@ export const DELAY_BUGS: readonly Mistake[] = [
   {
     name: "erasure-revives-replaced-record",
     file: "src/groups/consumers/driver/delays/plans.ts",
-    find: "if (change.id !== undefined) into.push",
-    replace: "if (change.cancel) into.push",
+    find: "if (change.id !== undefined) {\n    into.push",
+    replace: "if (change.cancel) {\n    into.push",
     why: "the erasure of a replacement brings back the former record",
   },
   {
