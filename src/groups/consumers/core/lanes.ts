@@ -171,6 +171,8 @@ export function keepOffset(lane: Lane, offset: number): void {
 export function holdHead(lane: Lane, state: "retrying" | "postponed", atMs: number): void {
   const { source, from } = lane;
   hold(lane, state, atMs);
+  // The late result of an expired run would otherwise finish the later records before this one.
+  lane.endedSerial = source.group.context.serial - 1;
   source.copiedBelow = Math.min(source.copiedBelow, from);
   finish(lane, from + 1, "held");
 }
