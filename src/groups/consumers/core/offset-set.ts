@@ -76,6 +76,6 @@ export class OffsetSet {
 
   #sizeBelow(to: number): number {
     const start = this.#starts.get(this.#starts.next(to)) ?? to;
-    return this.#starts.differenceBelow(to) + Math.max(0, to - start);
+    return this.#starts.differenceBelow(to) + (start < to ? to - start : 0);
   }
 }
