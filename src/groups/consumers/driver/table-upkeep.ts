@@ -92,7 +92,7 @@ export class TableUpkeep {
     if (group.endedRows.size > 0 && expireRows(group, EXPIRED_ROWS_MAX)) group.wake();
   }
 
-  /** Call it last in a round. */
+  /** Call it before a round adds records, because evicting a row needs its offset and its entry. */
   evict(): void {
     evictExcess(this.#core.context, EVICTED_ROWS_MAX);
   }
