@@ -63,7 +63,8 @@ export class HeldRecords {
 
   /** Adds a record to the entry, and returns its offset. Only the leader writes to the topic, one entry at a time. */
   add(entry: Attachments, attachment: Attachment): number {
-    const { topicId = 0, highWatermark = 0 } = this.log ?? {};
+    // Each entry that creates the topic begins at offset 0.
+    const { topicId = -this.#context.serial, highWatermark = 0 } = this.log ?? {};
     if (topicId !== this.#next.topicId || highWatermark > this.#next.offset) {
       this.#next = { topicId, offset: highWatermark };
     }
