@@ -43,6 +43,8 @@ export interface LetterClaims extends Letter {
 /** What only the driver knows about a redrive. */
 export interface RedriveFacts {
   readonly letters: SourceRecords;
+  /** Whether the letter at this offset is erased. Its row may not show that yet. */
+  isErased?(offset: number): boolean;
   claimsOf(letter: LeasedRecord): LetterClaims;
   /** The end of a partition. */
   endOf(source: Source): number;
@@ -120,6 +122,9 @@ export function reviveWanted(
           continue;
         }
         row = rowForLetter(group, facts.claimsOf(found.record));
+      } else if (facts.isErased?.(next) === true) {
+        transitions.end(group, row, "discarded");
+        continue;
       }
       const home = homeOf(group, row);
       transitions.redrive(group, row, Math.max(facts.endOf(home), home.cursor));

@@ -10,7 +10,7 @@ import { attempt } from "../call.ts";
 import { originOfLetter } from "./dead-letter.ts";
 import { lettersOf } from "./dead-topics.ts";
 import { keyOf } from "../delays/stored.ts";
-import { logOf } from "../gone-heads.ts";
+import { isErasedIn, logOf } from "../gone-heads.ts";
 import { ticketOfPosition } from "../adding/tickets.ts";
 import { countOutside } from "../jobs/record-counts.ts";
 import * as consumerLimits from "../../core/limits.ts";
@@ -59,6 +59,7 @@ export function revive(
     group,
     {
       letters: groups.use(group).records.of(group.dead),
+      isErased: (offset) => isErasedIn(topics, group.dead, offset),
       claimsOf: (letter) => claimsOf(topics, group, letter),
       endOf: (source) => logOf(topics, source)?.stableOffset ?? 0,
     },
