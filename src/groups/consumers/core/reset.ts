@@ -11,7 +11,16 @@ import { byPlace, indexState } from "./table/indexes.ts";
 import { copyOf, homeOf, positionOf } from "./table/queries.ts";
 import { GROUP_ID, HAS_LETTER, HAS_NAME, isHeld, isUnfinished, KEY_HASH } from "./table/rows.ts";
 import type { RowState } from "./table/rows.ts";
-import { anonymize, end, evict, free, keepOutcome, replay, transfer } from "./table/transitions.ts";
+import {
+  anonymize,
+  end,
+  evict,
+  free,
+  keepOutcome,
+  replay,
+  split,
+  transfer,
+} from "./table/transitions.ts";
 
 interface ResetOptions {
   readonly order: ConsumerOrder;
@@ -105,9 +114,10 @@ export function transferIds(from: Group, to: Group): void {
     const state = stateIn(to, row);
     const position = positionOf(from, row);
     const isTaken = position >= 0 && homeOf(to, row).rows.get(position) !== undefined;
-    // A group that stays needs the rows of its held jobs.
-    if (!from.isDeleted && isHeld(rows.stateOf(row))) {
-      anonymize(from, row);
+    // A group that stays needs the rows of its held and dead jobs.
+    if (!from.isDeleted && (isHeld(rows.stateOf(row)) || rows.stateOf(row) === "dead")) {
+      if (state === undefined || isTaken) anonymize(from, row);
+      else split(from, row, to, state);
       continue;
     }
     if (!from.isDeleted) keepOutcome(from, row);

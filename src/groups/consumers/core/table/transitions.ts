@@ -271,7 +271,7 @@ export function free(group: Group, row: number, isForgotten = true): void {
   restate(group, row, "free", 0);
 }
 
-/** Removes the name of a held job, for example because its record was erased while its handler runs. */
+/** Removes the name of a held or dead job, for example because its record was erased while its handler runs. */
 export function anonymize(group: Group, row: number): void {
   const { rows } = group;
   noteForgotten(group, row);
@@ -292,6 +292,17 @@ export function transfer(from: Group, row: number, to: Group, state: RowState): 
   rows.restate(row, to.id, state, timeMs);
   indexAll(to, row, 1);
   mark(to, row, RESTATED);
+}
+
+/** Like `transfer`, but `from` keeps the row without its name. */
+export function split(from: Group, row: number, to: Group, state: RowState): void {
+  const { rows, context } = from;
+  const named = rows.allocate(state);
+  rows.decode(named, rows.encode(row));
+  rows.restate(named, to.id, state, context.wallMs);
+  anonymize(from, row);
+  indexAll(to, named, 1);
+  mark(to, named, REWRITTEN);
 }
 
 /** Points the row at its error in `HELD_TOPIC`, or with -1 at none. */
