@@ -125,7 +125,8 @@ export function isNewer(rows: Rows, row: number = NO_ROW, other: number): boolea
     rows.get(row, PARTITION) === rows.get(other, PARTITION) &&
     rows.get(other, OFFSET) >= 0;
   const field = isSamePartition ? OFFSET : ADDED_MS;
-  return rows.get(row, field) > rows.get(other, field);
+  const difference = rows.get(row, field) - rows.get(other, field);
+  return (difference || rows.entryOf(row).index - rows.entryOf(other).index) > 0;
 }
 
 /** The order of a key's held rows. A job that has started keeps its turn among those with its place. */
