@@ -199,7 +199,7 @@ export class TableUpkeep {
 
   #committedIn(log: PartitionReader): number {
     const offsets = this.#deps.kafkaGroups.committedIn?.(log) ?? [];
-    return offsets.length === 0 ? 0 : Math.min(...offsets);
+    return offsets.length === 0 ? 0 : Math.min(log.highWatermark, ...offsets);
   }
 
   #pendingLogOf({ topicId }: Group): PartitionReader | undefined {

@@ -186,7 +186,8 @@ function byName(groups: ActiveGroups, topicId: number, name: JobName): Resolved 
     return { kind: "position", partition, offset, keyHash, receipt: encodeReceipt(entry) };
   }
   if (rows.stateOf(row) !== "delayed") return CANCELLED;
-  const mayHaveChanged = (): boolean => byName(groups, topicId, name)?.kind !== "pending";
+  const mayHaveChanged = (): boolean =>
+    !groups.hasTopic(owner) || byName(groups, topicId, name)?.kind !== "pending";
   return {
     kind: "pending",
     atMs: rows.get(row, field.TIME_MS),
