@@ -92,11 +92,18 @@ export class JobReference {
   }
 
   /** Reads the job's id from its record, unless it is known. The id stays unknown if the record cannot be read. */
-  async readId({ letter }: Finding): Promise<void> {
+  async readId({ letter, copy }: Finding): Promise<void> {
     const job = this.#job;
     if (this.#jobId !== undefined || typeof job !== "object") return;
     const { log, offset } = letter ?? job;
     if (offset >= log.stableOffset) return;
+    if (copy !== undefined && offset < log.lowestOffset) {
+      const { records } = this.#host.groups.use(copy.group);
+      const held = await records.fetch(copy, offset).catch(failureOf);
+      if (!(held instanceof ProglogError) && held.kind === "record")
+        this.#jobId = jobIdIn(held.record.headers);
+      return;
+    }
     const options = { readBytes: limits.headReadBytes, sender: this.#caller };
     const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
     const found = chunk instanceof ProglogError ? undefined : chunk?.recordAt(offset);
