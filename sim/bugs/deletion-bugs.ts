@@ -3,15 +3,11 @@ import type { Mistake } from "./bug.ts";
 /** Mistakes that show only if a topic is deleted during background work. */
 export const DELETION_BUGS: readonly Mistake[] = [
   {
-    name: "review-outlives-queue",
-    file: "src/groups/consumers/driver/job-ids/row-reviews.ts",
-    find: "table.sizeOf(UNSURE) > 0 && exists()",
-    replace: "table.sizeOf(UNSURE) > 0",
-    unguarded: {
-      find: 'import { detach } from "#base";',
-      replace: "const detach = (_work: unknown): void => undefined;",
-    },
-    why: "deleting a queue just after a job has died crashes the server",
+    name: "rows-outlive-queue",
+    file: "src/groups/consumers/core/dispatcher.ts",
+    find: "    freeRows(group);\n",
+    replace: "",
+    why: "the rows of a deleted queue crash the server",
   },
   {
     name: "delays-outlive-queue",

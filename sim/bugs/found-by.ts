@@ -302,6 +302,6 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "bulk-cancel-skips-lanes": { rule: "J7", by: "sim", subject: "jobs", minutes: 0.5, seed: 9, replicas: 3 },
   "deposed-leader-invites-repeat": { rule: "J2", by: "sim", subject: "jobs", minutes: 0.5, seed: 40, replicas: 3 },
   "combined-lease-before-commit": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
-  "review-outlives-queue": { rule: "ProglogError: there is no topic \"c\"", by: "sim", subject: "deletions", minutes: 0.2, seed: 8, replicas: 3 },
-  "delays-outlive-queue": { rule: "H1", by: "sim", subject: "deletions", minutes: 0.2, seed: 1, replicas: 3 },
+  "rows-outlive-queue": { rule: "AssertionError: a group's rows are freed with it", by: "sim", subject: "deletions", minutes: 0.2, seed: 1, replicas: 3 },
+  "delays-outlive-queue": { rule: "H1", by: "sim", subject: "deletions", minutes: 0.2, seed: 2, replicas: 3 },
 };
