@@ -1,27 +1,83 @@
 import type { Mistake } from "./bug.ts";
 
-/** Mistakes in job ids, cancellation and priorities. */
+/** Mistakes in the job table, in cancellation and in priorities. */
 export const JOB_BUGS: readonly Mistake[] = [
   {
     name: "id-ignores-redrive",
-    file: "src/groups/consumers/driver/job-ids/group-endings.ts",
-    find: 'return "redriven";',
-    replace: 'return "ended";',
+    file: "src/groups/consumers/core/table/queries.ts",
+    find: "isUnfinished(group.rows.stateOf(newest))",
+    replace: "isUnfinished(group.rows.stateOf(newest)) && !group.rows.has(newest, HAS_LETTER)",
     why: "an id starts a second job while its first is being redriven",
   },
   {
-    name: "reused-id-forgets-call",
-    file: "src/groups/consumers/driver/job-ids/job-plans.ts",
-    find: "previous.hasToken || previous.wasDelayed",
-    replace: "previous.wasDelayed",
-    why: "a client's retry does not find its job after another call has reused the id",
+    name: "retry-takes-own-id",
+    file: "src/groups/consumers/driver/adding/claims.ts",
+    find: "return job && this.#resultOf(job, false);",
+    replace: "return undefined;",
+    why: "a client's retry does not find the job of its first attempt",
+  },
+  {
+    name: "eviction-forgets-outcome",
+    file: "src/groups/consumers/core/table/transitions.ts",
+    find: "  keepOutcome(group, row);\n",
+    replace: "",
+    why: "a job that has not succeeded reads `finished` once its row is gone",
+  },
+  {
+    name: "reset-keeps-outcome",
+    file: "src/groups/consumers/core/table/transitions.ts",
+    find: 'rows.has(row, field.HAS_NAME) ? "queued" : "free"',
+    replace: 'rows.has(row, field.HAS_NAME) ? "finished" : "free"',
+    why: "a job that a reset replays reads `finished`, and does not hold its id",
+  },
+  {
+    name: "ended-rows-expire-early",
+    file: "src/groups/consumers/core/table/eviction.ts",
+    find: "24 * 3_600_000",
+    replace: "24 * 360",
+    why: "an id reads `unknown` seconds after its job has ended",
   },
   {
     name: "rewrite-drops-cancellations",
-    file: "src/groups/consumers/core/dispatcher.ts",
-    find: "if (source.cancelled !== undefined) this.context.changes.cancelled(source);",
-    replace: "",
+    file: "src/groups/consumers/core/entries.ts",
+    find: "for (const kind of kindsOf(source))",
+    replace: 'for (const kind of kindsOf(source).filter((each) => each !== "cancelled"))',
     why: "a cancelled job returns after a rewrite of the state and an election",
+  },
+  {
+    name: "rewrite-drops-ended-rows",
+    file: "src/groups/consumers/core/entries.ts",
+    find: 'if (rows.stateOf(row) !== "free") mark(',
+    replace: 'if (!["free", "finished"].includes(rows.stateOf(row))) mark(',
+    why: "a new leader has forgotten the ids of finished jobs",
+  },
+  {
+    name: "lane-overtakes-held-job",
+    file: "src/groups/consumers/core/held-jobs.ts",
+    find: "placeOfNextHeld(lane) <= place",
+    replace: "false",
+    why: "a job runs while an earlier one with its key waits for a retry",
+  },
+  {
+    name: "redrive-jumps-queue",
+    file: "src/groups/consumers/core/redrive.ts",
+    find: "Math.max(facts.endOf(home), home.cursor)",
+    replace: "0",
+    why: "a redriven job runs before the jobs that were waiting",
+  },
+  {
+    name: "copy-counts-as-lost",
+    file: "src/groups/consumers/core/lost-jobs.ts",
+    find: " && copyOf(group, row) < 0",
+    replace: "",
+    why: "retention cancels a held job that has a copy",
+  },
+  {
+    name: "cleaner-deletes-needed",
+    file: "src/groups/consumers/driver/held/held-cleaner.ts",
+    find: "moves.find((move) => move.isNeeded())?.offset ?? end",
+    replace: "end",
+    why: "the cleaner deletes the errors and copies of held jobs",
   },
   {
     name: "priority-skips-read",
@@ -32,9 +88,9 @@ export const JOB_BUGS: readonly Mistake[] = [
   },
   {
     name: "key-runs-at-two-priorities",
-    file: "src/groups/consumers/core/priorities.ts",
-    find: "!isEarly && !isRunning",
-    replace: "!isEarly",
+    file: "src/groups/consumers/core/held-jobs.ts",
+    find: "hasPriorities ? group.partitions.some(isRunning) : isRunning(home)",
+    replace: "isRunning(home)",
     why: "two workers run jobs with the same key at once",
   },
   {
@@ -46,17 +102,10 @@ export const JOB_BUGS: readonly Mistake[] = [
   },
   {
     name: "earlier-job-holds-no-id",
-    file: "src/groups/consumers/driver/job-ids/id-meanings.ts",
-    find: 'if (ending === "redriven") return row;',
-    replace: "",
+    file: "src/groups/consumers/core/table/queries.ts",
+    find: "earlier?.findLast((row) => !hasEnded(row)) ?? NO_ROW",
+    replace: "NO_ROW",
     why: "a redriven job does not get back an id that was reused",
-  },
-  {
-    name: "redrive-moves-earlier-ones",
-    file: "src/groups/consumers/core/redrive-marks.ts",
-    find: "last !== undefined && ends.every((end, at) => end === last.ends[at])",
-    replace: "last !== undefined",
-    why: "each redrive sends the earlier ones to the end of the queue",
   },
   {
     name: "due-jobs-always-go-first",
@@ -82,9 +131,9 @@ export const JOB_BUGS: readonly Mistake[] = [
   {
     name: "combined-lease-before-commit",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "await log.extend(append, record, this.#withoutErased(errors).map(recordOfError));",
+    find: "await log.extend(append, entry);",
     replace:
-      "log.extend(append, record, []).catch((caught) => this.#options.session.fail(failureOf(caught)));",
+      "log.extend(append, entry).catch((caught) => this.#options.session.fail(failureOf(caught)));",
     why: "a worker runs a job whose entry is lost",
   },
 ];

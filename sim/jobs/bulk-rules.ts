@@ -36,12 +36,8 @@ export function counted(model: Model, group: Group, counts: JobCountsResponse): 
   if (counts.dead !== lettersIn(model, group).length) return [];
   if (Math.min(...excess) < 0 || total > doubtful.length) return [];
   if (total > 0 || doubtful.length === 0) return [model];
-  return [model.map((job) => (doubtful.includes(job) ? uncounted(job, group) : job))];
-}
-
-function uncounted(job: Job, group: Group): Job {
-  const change = { staleLetters: 0, ...(isMissing(job, group) && { isUncounted: true }) };
-  return withProgress(job, group, change);
+  const change = { isUncounted: true };
+  return [model.map((job) => (doubtful.includes(job) ? withProgress(job, group, change) : job))];
 }
 
 /** The call is not atomic, so this allows any choice of jobs. `survivorsOf` demands the right one after the step. */
@@ -97,13 +93,12 @@ function isMissing(job: Job, group: Group): boolean {
   return isLost(job, group) && job.in[group].state !== "active";
 }
 
-/** Has a job once for each time that it may be counted in excess. */
+/** The jobs that may be counted in excess. */
 function doubtfulIn(model: Model, group: Group): Job[] {
-  return model.flatMap((job) => {
-    const { isUncounted, staleLetters = 0 } = job.in[group];
-    const mayCount = kindOf(job, group) !== undefined && isMissing(job, group) && !isUncounted;
-    return Array.from({ length: staleLetters + (mayCount ? 1 : 0) }, () => job);
-  });
+  return model.filter(
+    (job) =>
+      kindOf(job, group) !== undefined && isMissing(job, group) && !job.in[group].isUncounted,
+  );
 }
 
 function discarded(model: Model, group: Group, letters: readonly number[]): Model {

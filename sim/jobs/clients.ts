@@ -9,13 +9,23 @@ import type {
   WorkResult,
 } from "../../src/base/index.ts";
 import { requestOf } from "../queues/clients.ts";
+import { CLOCK_SKEW_MS } from "../queues/ledger.ts";
 import type { Stage } from "../queues/stage.ts";
 import * as bulk from "./bulk-rules.ts";
 import { type Endpoint, isRepeatable } from "./endpoint.ts";
 import { type Event, linearize } from "./linearize.ts";
 import type { LogEvents } from "./log-events.ts";
-import { isLost, isUnfinished, jobOf, orderIn, statesOf } from "./model.ts";
-import type { Group, Job, Model, Order, Progress } from "./model.ts";
+import {
+  GROUPS,
+  isLost,
+  isUnfinished,
+  jobOf,
+  lettersOf,
+  orderIn,
+  readingsOf,
+  statesOf,
+} from "./model.ts";
+import type { Group, Job, Model, Order, Progress, Setup } from "./model.ts";
 import { Turns, withPlaces } from "./order-rules.ts";
 import * as rare from "./rare-states.ts";
 import { readsOf } from "./reads.ts";
@@ -35,15 +45,15 @@ const LEASE_MS = 3_600_000;
 type Outcome = "done" | "reject" | "fail" | "postpone";
 
 const OUTCOMES: Record<Outcome, [Pick<WorkResult, "outcome" | "delayMs">, Progress]> = {
-  done: [{ outcome: "done" }, { state: "finished" }],
+  done: [{ outcome: "done" }, { state: "finished", ...rules.UNPLACED }],
   reject: [{ outcome: "reject" }, { state: "rejected" }],
   fail: [
     { outcome: "fail", delayMs: SLEEP_MS },
-    { state: "retrying", isAsleep: true },
+    { state: "retrying", isAsleep: true, wasHeld: true },
   ],
   postpone: [
     { outcome: "release", delayMs: SLEEP_MS },
-    { state: "waiting", isAsleep: true },
+    { state: "waiting", isAsleep: true, wasHeld: true },
   ],
 };
 
@@ -98,6 +108,15 @@ export class Clients {
     this.#name = name;
   }
 
+  get setup(): Setup {
+    return this.#log.setup;
+  }
+
+  /** A copy of what the log's events need to tell retention from commands. */
+  get deletedBefore(): number[] {
+    return [...this.#log.deletedBefore];
+  }
+
   /** Good enough to choose the next calls. */
   get model(): Model {
     return this.models[0] as Model;
@@ -123,7 +142,10 @@ export class Clients {
     const [first] = unexplained;
     if (first !== undefined) {
       const isShown = (job: Job): boolean =>
-        isUnfinished(job) || first.text.includes(`"serial":${job.serial},`);
+        isUnfinished(job) ||
+        first.text.includes(`"serial":${job.serial},`) ||
+        first.text.includes(`"jobId":"${job.jobId}"`) ||
+        GROUPS.some((group) => lettersOf(job, group).length > 0);
       const jobs = this.model.filter(isShown).map((job) => JSON.stringify(job));
       const lines = [
         `in ${this.#name}, the model cannot explain: ${first.text}`,
@@ -204,12 +226,13 @@ export class Clients {
     const withRecord = this.#stage.chance(0.25);
     const response = await this.endpoint.surely(async (served): Promise<GetJobResponse> => {
       const jobs = await served.consumers.jobs();
-      if (withRecord) return jobs.detailsOf(key, reference.sent, CALLER);
       const failures = (): number => readsOf(served, topic, group).failed;
       const before = failures();
-      const status = await jobs.stateOf(key, reference.sent, CALLER);
-      if (status.jobId !== undefined || failures() === before) return { status, record: null };
-      // Only the record has the id. A lookup without a failed read must report it.
+      const found = withRecord
+        ? await jobs.detailsOf(key, reference.sent, CALLER)
+        : { status: await jobs.stateOf(key, reference.sent, CALLER), record: null };
+      if (failures() === before) return found;
+      // Only records have the id and the error. A lookup without a failed read must report them.
       this.#stage.count("lookupsAfterFailedRead");
       throw new ProglogError("UNAVAILABLE", "a read has failed during the lookup");
     });
@@ -217,8 +240,12 @@ export class Clients {
     const hasPriorities = topic === PRIORITIZED;
     const allows = (job: Job | undefined): boolean =>
       this.#allows(job, group, status) &&
+      (status.state !== "retrying" || status.error === rules.errorOf(job?.serial ?? 0)) &&
       (!withRecord ||
-        rules.allowsDetails(job, response, { hasPriorities, mayBeGone: this.#hasLogEvents }));
+        rules.allowsDetails(job, group, response, {
+          hasPriorities,
+          mayBeGone: this.#hasLogEvents,
+        }));
     this.#count(rare.ofReport(this.model, group, reference, response));
     const isDeadById = status.state === "dead" && reference.serial === undefined;
     this.#count({ deadByIdAfterRestore: isDeadById && this.#name !== topic });
@@ -270,13 +297,18 @@ export class Clients {
       after = page.next;
     } while (after !== "");
     const reports = new Map(listed.map(({ value, status }) => [orderIn(value).serial, status]));
+    const places = listed.map(({ value, status }) => [orderIn(value).serial, status.letterOffset]);
+    const nowMs = this.#stage.world.clock().now();
     const isRight = (job: Job): boolean => {
       const report = reports.get(job.serial);
       const isOmitted =
         job.in[group].isDiscarded === true || (state === "finished" && job.gone !== undefined);
       if (report !== undefined) {
-        return report.state === state && !isOmitted && this.#allows(job, group, report);
+        const isOld = job.in[group].oldLetters?.includes(report.letterOffset ?? -1) === true;
+        return report.state === state && (isOld || !isOmitted) && this.#allows(job, group, report);
       }
+      // Its release may be in flight.
+      if (job.stage === "delayed" && (job.dueAtMs ?? 0) < nowMs + CLOCK_SKEW_MS) return true;
       return isOmitted || isLost(job, group) || statesOf(job, group).some((each) => each !== state);
     };
     const isLatestFirst = (model: Model): boolean =>
@@ -288,7 +320,8 @@ export class Clients {
       ["jobs", group, state, [...reports]],
       (model) =>
         this.#hasLogEvents ||
-        (model.filter(({ serial }) => reports.has(serial)).length === listed.length &&
+        (model.filter(({ serial }) => reports.has(serial)).length === reports.size &&
+          new Set(places.map(String)).size === listed.length &&
           model.every(isRight) &&
           (state !== "finished" || isLatestFirst(model))),
     );
@@ -427,7 +460,9 @@ export class Clients {
     const { group, serial, lease, offset } = given;
     const [result, progress] = OUTCOMES[outcome];
     this.leases = this.leases.filter((each) => each !== given);
-    const request = { ...workRequest(group, this.topic), results: [{ lease, offset, ...result }] };
+    const error = outcome === "fail" ? rules.errorOf(serial) : undefined;
+    const results = [{ lease, offset, error, ...result }];
+    const request = { ...workRequest(group, this.topic), results };
     await this.endpoint.surely(({ consumers }) => consumers.work(request, CALLER));
     this.#write("J2", [outcome, { serial, group }], (model) =>
       rules.reported(model, group, serial, progress),
@@ -463,21 +498,39 @@ export class Clients {
     ]);
   }
 
-  /** Erases the job's record, or its letter in `group`. The log shows the effect. */
-  async erase(job: Job, group?: Group): Promise<void> {
+  /** Like an operator's erasure, it covers the job's record and its letters. The log shows the effect. */
+  erase(job: Job): Promise<void> {
+    return this.#erase(job, true, GROUPS);
+  }
+
+  eraseLetters(job: Job, groups: readonly Group[]): Promise<void> {
+    return this.#erase(job, false, groups);
+  }
+
+  async #erase(job: Job, withRecord: boolean, groups: readonly Group[]): Promise<void> {
     const { topic } = this;
-    const letter = group && job.in[group].letter;
-    const from = letter ?? job.offset;
     await this.endpoint.once(({ replica }) => {
-      let of = { topic, partition: job.partition };
-      if (group !== undefined && letter !== undefined) {
-        of = { topic: deadTopicOf({ topic, name: group }), partition: 0 };
-      } else if (job.stage !== "appended") {
-        of = { topic: delayedTopicOf(replica.topicTable.named(topic)?.id ?? 0), partition: 0 };
+      const rangeOf = (name: string, partition: number, from: number) => {
+        const topicId = replica.topicTable.named(name)?.id;
+        if (topicId === undefined) throw replica.appends.notLeader();
+        return { topicId, partition, from, to: from + 1 };
+      };
+      const ranges = groups.flatMap((name) => {
+        const { letter, isLetterGone } = job.in[name];
+        const letters = new Set([
+          ...lettersOf(job, name),
+          ...(isLetterGone ? [] : [letter ?? []].flat()),
+        ]);
+        return [...letters].map((each) => rangeOf(deadTopicOf({ topic, name }), 0, each));
+      });
+      if (withRecord) {
+        const delayed = delayedTopicOf(replica.topicTable.named(topic)?.id ?? 0);
+        const isAppended = job.stage === "appended";
+        ranges.unshift(
+          rangeOf(isAppended ? topic : delayed, isAppended ? job.partition : 0, job.offset),
+        );
       }
-      const topicId = replica.topicTable.named(of.topic)?.id;
-      if (topicId === undefined) throw replica.appends.notLeader();
-      return replica.eraser.eraseAll([{ topicId, partition: of.partition, from, to: from + 1 }]);
+      return ranges.length === 0 ? Promise.resolve() : replica.eraser.eraseAll(ranges);
     });
     await this.#settle();
   }
@@ -485,6 +538,8 @@ export class Clients {
   /** Like retention that does not keep unfinished records. */
   async deleteThrough({ partition, offset }: Job): Promise<void> {
     const of = { topic: this.topic, partition };
+    const { deletedBefore } = this.#log;
+    deletedBefore[partition] = Math.max(deletedBefore[partition] ?? 0, offset + 1);
     await this.endpoint.once(({ replica }) => replica.retention.removeBefore(of, offset + 1));
     await this.#settle();
   }
@@ -496,7 +551,8 @@ export class Clients {
   }
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {
-    return rules.allowsReport(job, group, report, this.#stage.world.clock().now());
+    const nowMs = this.#stage.world.clock().now();
+    return readingsOf(job, group).some((each) => rules.allowsReport(each, group, report, nowMs));
   }
 
   #read(rule: string, call: readonly unknown[], allows: (model: Model) => boolean): void {

@@ -8,10 +8,10 @@ const RARE_STATES = [
   ...["waiting", "active", "retrying", "finished", "dead", "cancelled", "unknown"].map(
     (name) => `state.${name}`,
   ),
-  ...["race", "delay", "oneGroup", "redrive", "earlierJob", "deletedJob"].map(
+  ...["race", "delay", "copy", "redrive", "earlierJob", "deletedJob"].map(
     (name) => `heldBy.${name}`,
   ),
-  ...["race", "finished", "dead", "cancelled", "deleted", "erased"].map(
+  ...["race", "finished", "dead", "cancelled", "skipped", "deleted", "erased", "ownerAlone"].map(
     (name) => `freedBy.${name}`,
   ),
   ...["delayed", "waiting", "retrying", "redriven"].map((name) => `cancel.${name}`),
@@ -27,13 +27,19 @@ const RARE_STATES = [
   ),
   ...["waiting", "delayed", "active", "retrying", "dead"].map((name) => `counted.${name}`),
   ...["waiting", "active", "retrying", "dead", "finished"].map((name) => `listed.${name}`),
-  ...["delayed", "waiting", "redriven", "dead", "finished"].map((name) => `record.${name}`),
+  ...["delayed", "waiting", "redriven", "dead", "finished", "copy"].map((name) => `record.${name}`),
   ...["plain", "inRounds", "lostLeaders", "failedWrites"].map((name) => `combined.${name}`),
   "deadByIdWithoutRecord",
   "deadByIdAfterRestore",
   "idsTakeTurns",
   "redrivenWaits",
-  "redrivenFromCopy",
+  "passedCopies",
+  ...["leased", "erased", "skipped", "dead"].map((name) => `copy.${name}`),
+  "reason.deleted",
+  "reason.skipped",
+  "deadWithoutLetter",
+  "evictedById",
+  "resetRedriven",
   "redrivenKeepsPlaceAfterRedrive",
   "turns.toDue",
   "turns.toWaiting",

@@ -1,26 +1,47 @@
-/** The events that the committed log shows: records, delayed records and dead letters appear and disappear. */
-import { deadTopicOf, decodeBatch, ENTRY_TYPE, sourceIdOfDelayed } from "../../src/base/index.ts";
+/** The events that the committed log shows: records, delayed records, copies and dead letters appear and disappear. */
+import {
+  deadTopicOf,
+  decodeBatch,
+  ENTRY_TYPE,
+  HELD_TOPIC,
+  sourceIdOfDelayed,
+} from "../../src/base/index.ts";
 import type { Entry } from "../../src/base/index.ts";
 import { decodeRemovals, TopicTable } from "../../src/storage/log/index.ts";
 import type { OffsetRange, Partition } from "../../src/storage/log/index.ts";
 import { partsOf } from "../replica/content.ts";
 import type { Event } from "./linearize.ts";
-import { GROUPS, holderOf, jobOf, orderIn, WAITING, withJob, withProgress } from "./model.ts";
-import type { Group, Job, Model, Order } from "./model.ts";
+import {
+  GROUPS,
+  holdersOf,
+  isHeld,
+  jobOf,
+  orderIn,
+  WAITING,
+  withJob,
+  withProgress,
+} from "./model.ts";
+import type { Group, Job, Model, Order, Setup } from "./model.ts";
+import { UNPLACED } from "./rules.ts";
 
 /** A partition of the topic, its delayed records, or the dead letters of a group. */
 type Place = number | "delayed" | Group;
 
 type Location = Pick<Job, "stage" | "offset" | "index" | "dueAtMs">;
+type Has = (offset?: number) => boolean;
 
 export class LogEvents {
   /** Of the last entry. */
   index = 0;
   readonly topic: string;
+  readonly setup: Setup;
+  /** By partition, the highest offset below which an operator has asked to delete. Retention causes other removals. */
+  readonly deletedBefore: number[] = [0, 0, 0];
   readonly #topics = new TopicTable();
   readonly #events: Event<Model>[] = [];
 
-  constructor(topic: string) {
+  constructor(topic: string, setup: Setup) {
+    this.setup = setup;
     this.topic = topic;
   }
 
@@ -41,7 +62,9 @@ export class LogEvents {
       for (const each of erasures) this.#gone(this.#topics.partition(each), each, "erased");
     }
     for (const { batch, ...id } of partsOf(type, payload)) {
-      const place = this.#placeOf(this.#topics.partition(id));
+      const to = this.#topics.partition(id);
+      if (to?.topic.name === HELD_TOPIC) this.#held(batch);
+      const place = this.#placeOf(to);
       if (place === undefined) continue;
       for (const { offset, value, timestampMs } of decodeBatch(batch)) {
         // The delayed records share their partition with tombstones and bookkeeping.
@@ -52,16 +75,18 @@ export class LogEvents {
           void this.#events.push({ rule, text, index, apply });
         if (place === "delayed") {
           const at = { stage: place, offset, index, dueAtMs: timestampMs };
-          add("J1", (model) => moved(model, order, at) ?? added(model, order, at));
-        } else if (typeof place === "string") {
           add(
-            "J2",
-            (model) => copied(model, order, place, offset) ?? died(model, order, place, offset),
+            "J1",
+            (model) => moved(model, order, at) ?? added(model, { ...order, ...this.setup }, at),
           );
+        } else if (typeof place === "string") {
+          add("J2", (model) => died(model, order, place, offset));
         } else if (place !== order.partition) {
           add("J4", () => []);
         } else if (order.delayMs === undefined) {
-          add("J1", (model) => added(model, order, { stage: "appended", offset, index }));
+          add("J1", (model) =>
+            added(model, { ...order, ...this.setup }, { stage: "appended", offset, index }),
+          );
         } else {
           add("J3", (model) => released(model, order, offset, index));
         }
@@ -69,19 +94,42 @@ export class LogEvents {
     }
   }
 
+  #held(batch: Uint8Array): void {
+    const prefix = `${this.#topics.named(this.topic)?.id}/`;
+    for (const { key, value, headers } of decodeBatch(batch)) {
+      // An error has the same key as a copy, but no headers.
+      if (
+        headers.length === 0 ||
+        !Buffer.from(key ?? [])
+          .toString()
+          .startsWith(prefix)
+      )
+        continue;
+      const order = orderIn(value);
+      const text = `${JSON.stringify(order)} is copied`;
+      this.#events.push({
+        rule: "J6",
+        text,
+        index: this.index,
+        apply: (model) => copied(model, order),
+      });
+    }
+  }
+
   #gone(of: Partition | undefined, range: OffsetRange, how: Job["gone"]): void {
     const place = this.#placeOf(of);
     if (place === undefined || (place === "delayed" && how === "deleted")) return;
     const has = (offset = -1): boolean => range.from <= offset && offset < range.to;
+    const isRetention =
+      how === "deleted" && typeof place === "number" && range.to > (this.deletedBefore[place] ?? 0);
     this.#events.push({
       rule: "J2",
-      text: `${place}/${range.from} to ${range.to - 1} are ${how}`,
+      text: `${place}/${range.from} to ${range.to - 1} are ${isRetention ? "expired" : how}`,
       index: this.index,
-      apply: (model) => [
+      apply: (model) =>
         place === "delayed" || typeof place === "number"
-          ? withoutRecords(model, place, has, how)
-          : withoutLetters(model, place, has),
-      ],
+          ? withCopiesSettled(withoutRecords(model, place, has, how), isRetention)
+          : [withoutLetters(model, place, has)],
     });
   }
 
@@ -100,14 +148,18 @@ function moved(model: Model, { serial }: Order, at: Location): Model[] | undefin
   return [withJob(model, { ...job, ...at, isMoving: false })];
 }
 
-function added(model: Model, order: Order, at: Location): Model[] {
+function added(model: Model, order: Order & Setup, at: Location): Model[] {
   const { serial, jobId, dedupeId } = order;
   const isRepeated = dedupeId !== undefined && model.some((job) => job.dedupeId === dedupeId);
-  if (isRepeated || (jobOf(model, serial) ?? holderOf(model, jobId)) !== undefined) return [];
-  const job = { ...order, ...at, in: { key: WAITING, none: WAITING } };
+  if (isRepeated || jobOf(model, serial) !== undefined) return [];
+  if (!holdersOf(model, jobId).includes(undefined)) return [];
+  const job = { ...order, ...at, isNewest: true, in: { key: WAITING, none: WAITING } };
+  const others = model.map((each) =>
+    jobId !== undefined && each.jobId === jobId ? { ...each, isNewest: false } : each,
+  );
   // Only the order within an id matters. Sorting the rest lets equivalent models be equal.
   const last = model.findLastIndex((each) => each.serial < serial || each.jobId === (jobId ?? ""));
-  return [model.toSpliced(last + 1, 0, job)];
+  return [others.toSpliced(last + 1, 0, job)];
 }
 
 /** A release that is in flight survives the erasure of its delayed record. */
@@ -117,58 +169,59 @@ function released(model: Model, { serial }: Order, offset: number, index: number
   return [withJob(model, { ...job, stage: "appended", offset, index, gone: undefined })];
 }
 
-/** A redrive can copy a job's letter. Its call may take effect in the model before that, or after it. */
-function copied(
-  model: Model,
-  { serial }: Order,
-  group: Group,
-  letter: number,
-): Model[] | undefined {
+function copied(model: Model, { serial }: Order): Model[] {
   const job = jobOf(model, serial);
-  if (job === undefined) return undefined;
-  const { state, place, isDiscarded, letter: copiedLetter } = job.in[group];
-  if (state === "dead" ? isDiscarded : place === undefined) return undefined;
-  return [withJob(model, withProgress(job, group, { letter, copiedLetter, isLetterGone: false }))];
+  const groups = GROUPS.filter((group) => job !== undefined && isHeld(job, group));
+  if (job === undefined || groups.length === 0) return [];
+  const marked = groups.reduce(
+    (each, group) => withProgress(each, group, { copy: each.in[group].copy ?? "possible" }),
+    job,
+  );
+  return [withJob(model, marked)];
+}
+
+/** Retention passes a held job only if its group has a copy. After an operator's command, a lookup must tell. */
+function withCopiesSettled(model: Model, isRetention: boolean): Model[] {
+  const outcomes = isRetention ? (["certain"] as const) : (["certain", undefined] as const);
+  let models = [model];
+  for (const group of GROUPS) {
+    for (const { serial, gone, in: progress } of model) {
+      if (gone !== "deleted" || progress[group].copy !== "possible") continue;
+      models = models.flatMap((jobs) => {
+        const job = jobOf(jobs, serial) as Job;
+        const isNeeded = isHeld({ ...job, gone: undefined }, group);
+        return (isNeeded ? outcomes : [undefined]).map((copy) =>
+          withJob(jobs, withProgress(job, group, { copy })),
+        );
+      });
+    }
+  }
+  return models;
 }
 
 function died(model: Model, { serial }: Order, group: Group, letter: number): Model[] {
   const job = jobOf(model, serial);
   if (job?.in[group].state !== "rejected") return [];
-  return [withJob(model, withProgress(job, group, { state: "dead", letter, isLetterGone: false }))];
+  const dead = { state: "dead", letter, isLetterGone: false, ...UNPLACED } as const;
+  return [withJob(model, withProgress(job, group, dead))];
 }
 
 function withoutRecords(
   model: Model,
   place: number | "delayed",
-  has: (offset: number) => boolean,
+  has: Has,
   gone: Job["gone"],
 ): Model {
   const isHere = (job: Job): boolean =>
     place === (job.stage === "appended" ? job.partition : "delayed");
-  const after = model.map((job): Job => {
+  return model.map((job): Job => {
     if (!isHere(job) || !has(job.offset)) return job;
     if (gone === "erased") return { ...job, gone };
     return job.isBelowLowest ? job : { ...job, gone: job.gone ?? gone, isBelowLowest: true };
   });
-  return place === "delayed" ? after : obscured(after, place);
 }
 
-/** A group that skips a missing record loses the outcomes up to the end of the gap. */
-export function obscured(model: Model, partition: number): Model {
-  const isHere = (job: Job): boolean => job.stage === "appended" && job.partition === partition;
-  const missing = model.filter((job) => isHere(job) && job.gone !== undefined);
-  const last = Math.max(...missing.map(({ offset }) => offset));
-  return GROUPS.reduce((jobs, group) => {
-    const isSkipped = ({ in: { [group]: progress } }: Job): boolean =>
-      progress.letter === undefined && !["finished", "cancelled"].includes(progress.state);
-    // A missing record has no key, so a group that looks for the records of a key cannot tell if it had finished it.
-    if (group === "none" && !missing.some(isSkipped)) return jobs;
-    return jobs.map((job) => (isHere(job) && job.offset <= last ? obscure(job, group) : job));
-  }, model);
-}
-
-/** The server cannot tell whose letter is missing. */
-function withoutLetters(model: Model, group: Group, has: (offset?: number) => boolean): Model {
+function withoutLetters(model: Model, group: Group, has: Has): Model {
   return model.map((job) => {
     const isLetterGone = has(job.in[group].letter);
     const { oldLetters = [] } = job.in[group];
@@ -176,10 +229,6 @@ function withoutLetters(model: Model, group: Group, has: (offset?: number) => bo
       ...(isLetterGone && { isLetterGone }),
       ...(oldLetters.some(has) && { oldLetters: oldLetters.filter((each) => !has(each)) }),
     };
-    return obscure(Object.keys(change).length > 0 ? withProgress(job, group, change) : job, group);
+    return Object.keys(change).length > 0 ? withProgress(job, group, change) : job;
   });
-}
-
-function obscure(job: Job, group: Group): Job {
-  return job.in[group].isObscured ? job : withProgress(job, group, { isObscured: true });
 }

@@ -18,44 +18,44 @@ export interface Order {
   readonly delayMs?: number | undefined;
 }
 
-/** The place of a redriven job in the queue. */
-interface Place {
-  /** The ends of the partitions at its redrive. */
-  readonly ends: readonly number[];
-  /** The serials of the jobs that were ready then, and have been ever since. */
-  readonly ahead: readonly number[];
+/** What is fixed for a topic. */
+export interface Setup {
+  /** The group that has the ids. */
+  readonly owner: Group;
+  /** Whether the job table is so small that ended jobs lose their rows. */
+  readonly evicts: boolean;
 }
 
 /** A job in one group. */
 export interface Progress {
-  /** `rejected`: its dead letter is not written yet. `unknown`: a reset has skipped it. */
-  readonly state: JobReport["state"] | "rejected";
+  /** `rejected`: its dead letter is not written yet. `skipped`: a reset has passed it. */
+  readonly state: Exclude<JobReport["state"], "unknown"> | "rejected" | "skipped";
   /** Its next attempt is after the end of the run. */
   readonly isAsleep?: boolean;
   /** Its newest dead letter. Unless the job is dead, it has been redriven. */
   readonly letter?: number;
-  /** The letter that a redrive has copied to `letter`. */
-  readonly copiedLetter?: number | undefined;
   readonly isLetterGone?: boolean;
   readonly isDiscarded?: boolean;
   /** Its letters from before a reset. They still count as dead. */
   readonly oldLetters?: readonly number[];
-  /** Its redrives from before a reset whose letters are gone. They can count until a worker reaches them. */
-  readonly staleLetters?: number;
   readonly hasRun?: boolean;
-  /** Set from its redrive until it is leased or cancelled. */
-  readonly place?: Place | undefined;
+  /** It has failed or was postponed. */
+  readonly wasHeld?: boolean;
+  /** The job was copied while it was held. A copy does not name its group, so this is certain only once it is needed. */
+  readonly copy?: "possible" | "certain" | undefined;
+  /** For a redriven job: the end of its partition at the redrive. */
+  readonly place?: number | undefined;
+  /** From its redrive until its first lease: the serials of the jobs that were ready then, and have been ever since. */
+  readonly ahead?: readonly number[] | undefined;
   /** Its record or letter is gone, and the counts have been seen without it. */
   readonly isUncounted?: boolean;
   /** Its record or letter was gone when `cancelJobs` stopped the jobs in its state. */
   readonly mayBeCancelled?: boolean;
-  /** The group has lost a record or a letter, so it may be unable to infer this job's success. */
-  readonly isObscured?: boolean;
-  /** It had ended when a reset moved the group behind it. */
-  readonly isBeforeReset?: boolean;
+  /** It has finished without a row, within the offsets that a reset has skipped. */
+  readonly mayBeForgotten?: boolean;
 }
 
-export interface Job extends Order {
+export interface Job extends Order, Setup {
   /** `cancelled`: during its delay. */
   readonly stage: "delayed" | "cancelled" | "appended";
   /** In its partition once it is appended, and before that among the delayed records. */
@@ -63,6 +63,8 @@ export interface Job extends Order {
   /** The index of the entry that has stored it there. */
   readonly index: number;
   readonly dueAtMs?: number;
+  /** No later job has its id. After the erasure of that job, a redrive gives this back. */
+  readonly isNewest?: boolean;
   /** `reschedule` has accepted it, and the log has yet to show its new time. */
   readonly isMoving?: boolean;
   readonly gone?: "deleted" | "erased" | undefined;
@@ -85,36 +87,34 @@ export function jobOf(model: Model, serial: number): Job | undefined {
 }
 
 export function newestWith(model: Model, jobId: string | undefined): Job | undefined {
-  const job = jobId === undefined ? undefined : model.findLast((each) => each.jobId === jobId);
-  return job?.gone === "erased" ? undefined : job;
+  return jobsWith(model, jobId).findLast(({ isNewest }) => isNewest);
 }
 
-/** The id's newest job if that is unfinished, or else the newest of its earlier jobs that is being redriven. */
+/** The id's newest job if the owner has not ended it, or else the newest of its earlier jobs that the owner redrives. */
 export function holderOf(model: Model, jobId: string | undefined): Job | undefined {
-  const newest = newestWith(model, jobId);
-  const isRunning = (job: Job, group: Group): boolean =>
-    job.in[group].state === "active" && job.in[group].letter === undefined;
-  if (newest && GROUPS.some((group) => isOpen(newest, group) || isRunning(newest, group))) {
-    return newest;
-  }
-  return jobsWith(model, jobId).findLast((job) => GROUPS.some((group) => isRedriven(job, group)));
+  return holdersOf(model, jobId)[0];
 }
 
-/** The jobs that run from a letter that is gone. They hold their id only if the leader has read that letter. */
-export function doubtfulHoldersOf(model: Model, jobId: string | undefined): Job[] {
-  const runsFromGone = ({ state, letter, isLetterGone }: Progress): boolean =>
-    state === "active" && letter !== undefined && isLetterGone === true;
-  return jobsWith(model, jobId).filter((job) => Object.values(job.in).some(runsFromGone));
+/** The first is the usual one. A rejected job whose record is gone holds its id until the leader has noticed that. */
+export function holdersOf(model: Model, jobId: string | undefined): (Job | undefined)[] {
+  const jobs = jobsWith(model, jobId);
+  const redriven = jobs.filter((job) => job.in[job.owner].letter !== undefined);
+  const candidates = [...redriven, ...jobs.filter(({ isNewest }) => isNewest)];
+  const holderWith = (states: readonly Progress["state"][]): Job | undefined =>
+    candidates.findLast(
+      (job) => isOpen(job, job.owner) || states.includes(job.in[job.owner].state),
+    );
+  return [holderWith(["active"]), holderWith(["active", "rejected"])];
 }
 
 /** The jobs that an id may mean. The first is the usual one. */
 export function meaningsOf(model: Model, jobId: string | undefined): (Job | undefined)[] {
-  const meant = holderOf(model, jobId) ?? newestWith(model, jobId);
-  // After an erasure of the newest job, an earlier one keeps the id that a redrive has given back to it.
-  const redriven = (meant === undefined ? jobsWith(model, jobId) : []).filter((job) =>
-    GROUPS.some((group) => job.in[group].letter !== undefined),
-  );
-  return [meant, ...doubtfulHoldersOf(model, jobId), ...redriven];
+  const newest = newestWith(model, jobId);
+  const meant = holdersOf(model, jobId).map((holder) => holder ?? newest);
+  if (meant[0] === undefined || !mayBeEvicted(meant[0], meant[0].owner)) return meant;
+  // After an eviction of the newest job, a redrive gives the id back to an earlier one.
+  const redriven = jobsWith(model, jobId).filter((job) => job.in[job.owner].letter !== undefined);
+  return [...meant, undefined, ...redriven];
 }
 
 function jobsWith(model: Model, jobId: string | undefined): Job[] {
@@ -127,14 +127,38 @@ export function isUnfinished(job: Job): boolean {
 
 /** Whether the group has not ended the job. */
 export function isOpen(job: Job, group: Group): boolean {
-  const hasEnded = ["finished", "dead", "cancelled", "unknown"].includes(job.in[group].state);
-  return !hasEnded && !isLost(job, group);
+  return !hasEnded(job.in[group]) && !isLost(job, group);
 }
 
-/** Whether the record or letter from which the group would run the job is gone. */
+export function hasEnded({ state }: Progress): boolean {
+  return ["finished", "dead", "cancelled", "skipped"].includes(state);
+}
+
+export function mayBeEvicted(job: Job, group: Group): boolean {
+  return job.evicts && !isOpen(job, group) && job.in[group].state !== "active";
+}
+
+/** Whether the owner has had a row for the job since it was appended. */
+function isNamed({ jobId, delayMs }: Job): boolean {
+  return (jobId ?? delayMs) !== undefined;
+}
+
+/** Whether the job was erased, or the record, copy or letter from which the group would run it is gone. */
 export function isLost(job: Job, group: Group): boolean {
-  const { letter, isLetterGone = false } = job.in[group];
-  return letter === undefined ? job.gone !== undefined : isLetterGone;
+  const { letter, isLetterGone = false, copy } = job.in[group];
+  if (job.gone === "erased") return true;
+  return letter === undefined ? job.gone !== undefined && copy !== "certain" : isLetterGone;
+}
+
+/** Whether the job waits or runs outside the lane of its key, and from its own record or a copy of that. */
+export function isHeld(job: Job, group: Group): boolean {
+  const { wasHeld = false, letter } = job.in[group];
+  return wasHeld && letter === undefined && isOpen(job, group);
+}
+
+/** Whether only a copy is left of an unfinished job. */
+export function isInCopy(job: Job, group: Group): boolean {
+  return job.gone !== undefined && isHeld(job, group);
 }
 
 export function isRedriven(job: Job, group: Group): boolean {
@@ -155,31 +179,56 @@ export function lettersOf(job: Job, group: Group): readonly number[] {
 /** The states that a lookup may report. The first is the true one. */
 export function statesOf(job: Job | undefined, group: Group): JobReport["state"][] {
   if (job === undefined) return ["unknown"];
-  const { state, isObscured = false, isBeforeReset = false } = job.in[group];
-  if (isLost(job, group) && ["waiting", "retrying", "dead", "unknown"].includes(state)) {
-    return job.in[group].mayBeCancelled ? ["unknown", "cancelled"] : ["unknown"];
+  const { state, letter, wasHeld = false, mayBeCancelled, mayBeForgotten } = job.in[group];
+  const hasName = isNamed(job) && group === job.owner;
+  const isErased = job.gone === "erased";
+  const mayLackRow = isErased || mayBeEvicted(job, group);
+  const hasRow = hasName || wasHeld || letter !== undefined;
+  // A missing record has no key, so without a row the group cannot tell which lane it belongs to.
+  const lacksKey = group === "key" && job.gone !== undefined;
+  if (state === "active") return lacksKey && !hasRow ? [state, "unknown"] : [state];
+  if (state === "dead") return mayLackRow ? [state, "unknown"] : [state];
+  if (state === "cancelled") return isErased ? [state, "unknown"] : [state];
+  if (state === "finished") {
+    const isDoubtful = mayBeForgotten === true || lacksKey;
+    return isErased || (isDoubtful && (!hasName || mayLackRow)) ? [state, "unknown"] : [state];
   }
-  const mayBeUnknown =
-    job.gone === "erased" ||
-    isBeforeReset ||
-    (isObscured && (state === "finished" || job.gone !== undefined || isLost(job, group)));
-  const shown = state === "rejected" ? "active" : state;
-  return mayBeUnknown ? [shown, "unknown"] : [shown];
+  const shown: JobReport["state"][] = state === "rejected" ? ["active"] : [];
+  if (state !== "skipped" && !isLost(job, group)) return state === "rejected" ? shown : [state];
+  if (hasRow && !mayLackRow) return ["cancelled", ...shown];
+  // The owner's row shows another group that a deleted offset has had a job.
+  const isShown = hasRow || mayBeCancelled || state === "rejected" || (isNamed(job) && job.gone);
+  return ["unknown", ...(isShown ? ["cancelled" as const] : []), ...shown];
+}
+
+/** The job, and what its letters from before a reset stand for if the group has forgotten its outcome since. */
+export function readingsOf(job: Job | undefined, group: Group): (Job | undefined)[] {
+  if (job === undefined || !statesOf(job, group).includes("unknown")) return [job];
+  const { oldLetters = [] } = job.in[group];
+  const asDead = (letter: number): Job => {
+    const others = lettersOf(job, group).filter((each) => each !== letter);
+    return { ...job, in: { ...job.in, [group]: { state: "dead", letter, oldLetters: others } } };
+  };
+  return [job, ...oldLetters.map(asDead)];
 }
 
 /** Whether the group may lease the job, if priorities are ignored. */
 export function mayRun(model: Model, job: Job, group: Group): boolean {
-  const { isAsleep = false, letter } = job.in[group];
-  if (job.stage !== "appended" || !isQueued(job, group) || isAsleep) return false;
+  if (job.stage !== "appended" || !isQueued(job, group) || job.in[group].isAsleep) return false;
   const isAhead = (other: Job): boolean =>
-    (letter ?? other.in[group].letter) === undefined &&
     other.partition === job.partition &&
-    other.offset < job.offset &&
+    placeOf(other, group) < placeOf(job, group) &&
     isOpen(other, group);
   if (waitsForId(model, job, group)) return false;
   return !twinsOf(model, job, group).some(
     (other) => other.in[group].state === "active" || isAhead(other),
   );
+}
+
+/** A redriven job is between two offsets. */
+export function placeOf(job: Job, group: Group): number {
+  const { place } = job.in[group];
+  return place === undefined ? job.offset : place - 0.5;
 }
 
 export function waitsForId(model: Model, { jobId }: Job, group: Group): boolean {

@@ -1,9 +1,10 @@
 /** The order of leases within a priority: the place of a redriven job, and the turns of due and waiting jobs. */
 import {
-  HIGH,
   isOpen,
   isRedriven,
   jobOf,
+  newestWith,
+  placeOf,
   readyIn,
   twinsOf,
   withJob,
@@ -13,10 +14,10 @@ import type { Group, Job, Model } from "./model.ts";
 
 type Kind = "due" | "waiting";
 
-/** Gives the jobs that a call has redriven their place. */
+/** Gives the jobs that a call has redriven their place, and their id if no job has it. */
 export function withPlaces(before: Model, after: Model, group: Group): Model {
   const isNew = (job: Job, at: number): boolean =>
-    before[at]?.in[group].state === "dead" && job.in[group].state === "waiting";
+    job !== before[at] && job.in[group].place === undefined && isRedriven(job, group);
   if (!after.some(isNew)) return after;
   const ends: number[] = [0, 0, 0];
   for (const { stage, partition, offset } of before) {
@@ -25,48 +26,45 @@ export function withPlaces(before: Model, after: Model, group: Group): Model {
   const ahead = contendersIn(before, group)
     .filter((job) => isFresh(job, group))
     .map(({ serial }) => serial);
-  const place = { ends, ahead };
-  return after.map((job, at) => (isNew(job, at) ? withProgress(job, group, { place }) : job));
+  return after.filter(isNew).reduce((jobs, job) => {
+    const placed = withProgress(job, group, { place: ends[job.partition], ahead });
+    const takesId = group === job.owner && newestWith(jobs, job.jobId) === undefined;
+    return withJob(jobs, takesId ? { ...placed, isNewest: true } : placed);
+  }, after);
 }
 
 /** A redriven job does not wait for a job that has been held up since. Call this when such a hold can begin or end. */
 export function withoutHeldUp(model: Model, group: Group): Model {
-  const placed = model.filter((job) => job.in[group].place?.ahead.length);
+  const placed = model.filter((job) => job.in[group].ahead?.length);
   if (placed.length === 0) return model;
   const free = new Set(contendersIn(model, group).map(({ serial }) => serial));
   return placed.reduce((jobs, job) => {
-    const { place } = job.in[group];
-    const ahead = place?.ahead.filter((serial) => free.has(serial)) ?? [];
-    return withJob(jobs, withProgress(job, group, { place: place && { ...place, ahead } }));
+    const ahead = job.in[group].ahead?.filter((serial) => free.has(serial));
+    return withJob(jobs, withProgress(job, group, { ahead }));
   }, model);
 }
 
-/** The jobs that were waiting when this job was redriven, and must still run before it. */
-export function predecessorsOf(
-  model: Model,
-  job: Job,
-  group: Group,
-  hasPriorities: boolean,
-): Job[] {
-  const { place } = job.in[group];
-  if (place === undefined) return [];
-  const ofKey = twinsOf(model, job, group).filter(
-    (twin) => isOpen(twin, group) && !isRedriven(twin, group) && isBefore(twin, place.ends),
+/** The jobs of its partition that were waiting when this job was redriven, and must still run before it. */
+export function predecessorsOf(model: Model, job: Job, group: Group): Job[] {
+  const { ahead } = job.in[group];
+  if (ahead === undefined) return [];
+  return contendersIn(model, group).filter(
+    ({ serial, partition }) => partition === job.partition && ahead.includes(serial),
   );
-  const others = contendersIn(model, group).filter(({ serial }) => place.ahead.includes(serial));
-  return [...ofKey, ...others].filter((other) => isPeer(job, other, hasPriorities));
 }
 
 /**
- * The redriven jobs that must run before this job, because it was appended after their redrive. This is exact only
- * at the normal and low priority. Other jobs do not wait while the leader reads the letters.
+ * The redriven jobs that must run before this job, because it was appended after their redrive. Without priorities,
+ * it does not wait while the leader reads their letters.
  */
 export function redrivenBefore(model: Model, job: Job, group: Group): Job[] {
-  if (!isFresh(job, group) || job.partition === HIGH) return [];
-  return contendersIn(model, group).filter(({ partition, in: { [group]: progress } }) => {
-    const { place } = progress;
-    return partition === job.partition && place !== undefined && !isBefore(job, place.ends);
-  });
+  if (!isFresh(job, group)) return [];
+  return contendersIn(model, group).filter(
+    (other) =>
+      other.partition === job.partition &&
+      other.in[group].ahead !== undefined &&
+      placeOf(other, group) < job.offset,
+  );
 }
 
 /** Follows one group's leases for as long as they are granted one by one, by one leader, and during no read. */
@@ -125,10 +123,6 @@ function kindOf(job: Job, group: Group): Kind | undefined {
 function isFresh(job: Job, group: Group): boolean {
   const { letter, hasRun = false } = job.in[group];
   return letter === undefined && !hasRun;
-}
-
-function isBefore({ partition, offset }: Job, ends: readonly number[]): boolean {
-  return offset < (ends[partition] ?? 0);
 }
 
 function isPeer(job: Job, other: Job, hasPriorities: boolean): boolean {

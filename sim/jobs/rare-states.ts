@@ -2,8 +2,9 @@
 import type { GetJobResponse, ScheduleResult } from "../../src/base/index.ts";
 import {
   GROUPS,
-  HIGH,
   holderOf,
+  isHeld,
+  isInCopy,
   isOpen,
   isQueued,
   isRedriven,
@@ -11,6 +12,7 @@ import {
   jobOf,
   newestWith,
   outranks,
+  placeOf,
   readyIn,
   twinsOf,
   waitsForId,
@@ -35,6 +37,23 @@ export function ofStep(model: Model, states: readonly Model[]): Reached {
       (before, { gone }) => !before.gone && !isUnfinished(before) && gone === "deleted",
     ),
     erasedDelayed: some((before, { gone }) => before.stage === "delayed" && gone !== before.gone),
+    passedCopies: some((before, after) =>
+      GROUPS.some((group) => !isInCopy(before, group) && isInCopy(after, group)),
+    ),
+    "copy.erased": some(
+      (before, { gone }) =>
+        gone === "erased" &&
+        GROUPS.some((group) => isHeld(before, group) && before.in[group].copy !== undefined),
+    ),
+    "copy.skipped": some((before, after) =>
+      GROUPS.some((group) => isInCopy(before, group) && after.in[group].state === "skipped"),
+    ),
+    "copy.dead": some((before, after) =>
+      GROUPS.some((group) => isInCopy(before, group) && after.in[group].state === "dead"),
+    ),
+    resetRedriven: some((before, after) =>
+      GROUPS.some((group) => isRedriven(before, group) && after.in[group].letter === undefined),
+    ),
     resetCancelled: some((before, after) =>
       GROUPS.some((group) => before.in[group].state === "cancelled" && isOpen(after, group)),
     ),
@@ -52,29 +71,33 @@ export function ofResult(model: Model, { serial, jobId }: Order, result: Schedul
   }
   const last = model.findLast((job) => job.jobId === jobId);
   if (last === undefined) return {};
-  const open = GROUPS.filter((group) => isOpen(last, group));
+  const { owner } = last;
+  const isHolding = isOpen(last, owner);
   if (result.duplicate) {
     const holder = holderOf(model, jobId);
     return {
       duplicates: true,
       "heldBy.earlierJob": holder !== undefined && holder !== last,
-      "heldBy.deletedJob": holder === last && last.gone === "deleted" && open.length === 0,
+      "heldBy.deletedJob": holder === last && last.gone === "deleted" && !isHolding,
       "heldBy.race": holder === undefined,
       "heldBy.delay": last.stage === "delayed",
-      "heldBy.oneGroup": open.length === 1,
-      "heldBy.redrive": open.length > 0 && open.every((group) => isRedriven(last, group)),
+      "heldBy.copy": isInCopy(last, owner),
+      "heldBy.redrive": isRedriven(last, owner),
     };
   }
-  if (open.length > 0) return { "freedBy.race": true };
-  if (isUnfinished({ ...last, gone: undefined })) return { [`freedBy.${last.gone}`]: true };
-  return Object.fromEntries(GROUPS.map((group) => [`freedBy.${last.in[group].state}`, true]));
+  if (isHolding) return { "freedBy.race": true };
+  const isLost = isOpen({ ...last, gone: undefined }, owner);
+  return {
+    [`freedBy.${isLost ? last.gone : last.in[owner].state}`]: true,
+    "freedBy.ownerAlone": isUnfinished(last),
+  };
 }
 
 export function ofReport(
   model: Model,
   group: Group,
   reference: Reference,
-  { status: { state }, record }: GetJobResponse,
+  { status: { state, error = "" }, record }: GetJobResponse,
 ): Reached {
   const { serial, sent } = reference;
   const meant = resolve(model, reference);
@@ -86,6 +109,11 @@ export function ofReport(
     [`state.${state}`]: true,
     [`record.${meant?.stage === "delayed" ? "delayed" : state}`]: Boolean(record),
     "record.redriven": Boolean(record) && meant !== undefined && isRedriven(meant, group),
+    "record.copy": Boolean(record) && meant !== undefined && isInCopy(meant, group),
+    "reason.deleted": state === "cancelled" && error.includes("deleted"),
+    "reason.skipped": state === "cancelled" && error.includes("moved past"),
+    deadWithoutLetter: state === "dead" && meant?.in[group].isLetterGone === true,
+    evictedById: serial === undefined && state === "unknown" && meant?.evicts === true,
     deadById: serial === undefined && state === "dead",
     deadByIdWithoutRecord: serial === undefined && state === "dead" && meant?.gone === "deleted",
     receiptsAfterReuse: sent.offset === undefined && (newestWith(model, job?.jobId) ?? job) !== job,
@@ -116,21 +144,16 @@ export function ofPoll(
   hasPriorities: boolean,
 ): Reached {
   const queued = model.filter((each) => isQueued(each, group));
-  const place = job?.in[group].place;
-  const isLater = ({ partition, offset }: Job): boolean =>
-    partition === job?.partition && offset >= (place?.ends[partition] ?? Infinity);
-  const isRedrivenLater = (other: Job): boolean =>
-    other.in[group].place?.ends.some((end, at) => end > (place?.ends[at] ?? Infinity)) === true;
-  const isBound = hasPriorities && place !== undefined && job?.partition !== HIGH;
-  const keepsPlace = isBound && readyIn(model, group).some(isLater);
+  const place = job?.in[group].ahead === undefined ? Infinity : placeOf(job, group);
+  const isLater = (other: Job): boolean =>
+    other.partition === job?.partition && placeOf(other, group) > place;
+  const later = hasPriorities ? readyIn(model, group).filter(isLater) : [];
   return {
     idsTakeTurns: queued.some((each) => waitsForId(model, each, group)),
-    redrivenWaits: queued.some(
-      (each) => predecessorsOf(model, each, group, hasPriorities).length > 0,
-    ),
-    redrivenFromCopy: job?.in[group].copiedLetter !== undefined,
-    redrivenKeepsPlace: keepsPlace,
-    redrivenKeepsPlaceAfterRedrive: keepsPlace && queued.some(isRedrivenLater),
+    redrivenWaits: queued.some((each) => predecessorsOf(model, each, group).length > 0),
+    "copy.leased": job !== undefined && isInCopy(job, group),
+    redrivenKeepsPlace: later.length > 0,
+    redrivenKeepsPlaceAfterRedrive: later.some((other) => isRedriven(other, group)),
     ...(hasPriorities && job !== undefined && ofPriority(model, job, group)),
   };
 }

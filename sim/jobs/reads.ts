@@ -1,5 +1,5 @@
 /** Watches a server's reads of records. Some results may differ while a read is running, or after one has failed. */
-import { deadTopicOf } from "../../src/base/index.ts";
+import { deadTopicOf, HELD_TOPIC } from "../../src/base/index.ts";
 import type { Served } from "../queues/server.ts";
 
 interface Reads {
@@ -10,10 +10,10 @@ interface Reads {
 
 const watched = new WeakMap<object, Reads>();
 
-/** The reads of a group's topic and dead letters on one server, from the first call on. */
+/** The reads of a group's topic, dead letters, errors and copies on one server, from the first call on. */
 export function readsOf({ topics }: Served, topic: string, group: string): Reads {
   const sum = { started: 0, ended: 0, failed: 0 };
-  for (const name of [topic, deadTopicOf({ topic, name: group })]) {
+  for (const name of [topic, deadTopicOf({ topic, name: group }), HELD_TOPIC]) {
     for (let partition = 0; partition < (topics.named(name)?.partitionCount ?? 0); partition++) {
       const reader = topics.partition({ topic: name, partition });
       if (reader === undefined) continue;

@@ -5,18 +5,21 @@ import type {
   JobReport,
   ScheduleResult,
 } from "../../src/base/index.ts";
-import { obscured } from "./log-events.ts";
+import { isDelayReceipt } from "../../src/groups/consumers/driver/adding/tickets.ts";
 import {
-  doubtfulHoldersOf,
-  holderOf,
+  hasEnded,
+  holdersOf,
+  isInCopy,
   isLost,
   isQueued,
   jobOf,
   lettersOf,
+  mayBeEvicted,
   mayRun,
   meaningsOf,
   orderIn,
   outranks,
+  readingsOf,
   readyIn,
   statesOf,
   WAITING,
@@ -32,6 +35,9 @@ const PRIORITIES = ["normal", "high", "low"];
 /** Longer than any run. */
 export const SLEEP_MS = 86_400_000;
 
+/** Models that differ only in the place of an ended job become equal. */
+export const UNPLACED = { place: undefined, ahead: undefined } as const;
+
 export interface Reference {
   readonly sent: JobPosition;
   /** The job that it means. Without this, its id decides. */
@@ -43,11 +49,20 @@ export function resolve(model: Model, reference: Reference): Job | undefined {
 }
 
 export function resolveAll(model: Model, { sent, serial }: Reference): (Job | undefined)[] {
-  return serial === undefined ? meaningsOf(model, sent.jobId) : [jobOf(model, serial)];
+  if (serial === undefined) return meaningsOf(model, sent.jobId);
+  const job = jobOf(model, serial);
+  // Only the owner's row leads from the receipt of a delayed job to its record.
+  const mayLackRow = job !== undefined && (job.gone === "erased" || mayBeEvicted(job, job.owner));
+  return mayLackRow && isDelayReceipt(sent.receipt ?? "") ? [job, undefined] : [job];
+}
+
+export function errorOf(serial: number): string {
+  return `job ${serial} has failed`;
 }
 
 export function isResultFor(job: Job, { partition, offset, atMs }: ScheduleResult): boolean {
-  if (offset === undefined) return job.dueAtMs === atMs;
+  // The row of a cancelled job no longer has its due time.
+  if (offset === undefined) return job.dueAtMs === atMs || job.stage === "cancelled";
   return job.stage === "appended" && job.partition === partition && job.offset === offset;
 }
 
@@ -60,8 +75,7 @@ export function allowsResult(model: Model, order: Order, result: ScheduleResult)
   } else if (result.duplicate) {
     // A retry must find its own job, unless an erasure has removed all traces of that.
     if (job !== undefined && job.gone !== "erased") return false;
-    if (doubtfulHoldersOf(model, jobId).some((each) => isResultFor(each, result))) return true;
-    job = holderOf(model, jobId);
+    return holdersOf(model, jobId).some((each) => each !== undefined && isResultFor(each, result));
   }
   return job !== undefined && isResultFor(job, result);
 }
@@ -76,22 +90,30 @@ export function allowsReport(
   if (!statesOf(job, group).includes(state)) return false;
   if (job === undefined || state === "unknown") return true;
   if (job.stage === "cancelled") return report.noPosition === true;
-  if (state === "cancelled" && job.in[group].mayBeCancelled === true) return true;
-  const { letter, isAsleep = false } = job.in[group];
-  const mayLackId = job.gone !== undefined || isLost(job, group);
+  if (state === "cancelled" && !allowsReason(job, group, report.error)) return false;
+  const { letter, isLetterGone, isAsleep = false } = job.in[group];
+  const mayLackId = (job.gone !== undefined && !isInCopy(job, group)) || isLost(job, group);
   if (report.jobId !== job.jobId && !(mayLackId && report.jobId === undefined)) return false;
   if (job.stage === "delayed") return report.noPosition === true && nextAttemptAtMs === job.dueAtMs;
   return (
     partition === job.partition &&
     offset === job.offset &&
-    report.letterOffset === (state === "dead" ? letter : undefined) &&
-    nextAttemptAtMs > nowMs + SLEEP_MS / 2 === isAsleep
+    report.letterOffset === (state === "dead" && !isLetterGone ? letter : undefined) &&
+    nextAttemptAtMs > nowMs + SLEEP_MS / 2 === (isAsleep && state !== "cancelled")
   );
+}
+
+function allowsReason(job: Job, group: Group, error: string | undefined): boolean {
+  const { state, mayBeCancelled = false } = job.in[group];
+  if (error === undefined) return state === "cancelled" || mayBeCancelled;
+  if (error.includes("moved past")) return state === "skipped";
+  return error.includes("deleted") && state !== "cancelled" && isLost(job, group);
 }
 
 /** Checks what `{ record: true }` adds to a report. The record is read after the state, so it may be gone by then. */
 export function allowsDetails(
   job: Job | undefined,
+  group: Group,
   { status, record }: GetJobResponse,
   { hasPriorities, mayBeGone }: { readonly hasPriorities: boolean; readonly mayBeGone: boolean },
 ): boolean {
@@ -101,14 +123,14 @@ export function allowsDetails(
     return true;
   }
   if (status.priority !== (hasPriorities ? PRIORITIES[job.partition] : undefined)) return false;
-  if (job.gone === undefined) return Boolean(record) || mayBeGone;
+  if (job.gone === undefined || isInCopy(job, group)) return Boolean(record) || mayBeGone;
   return !record || record.letterOffset !== undefined || mayBeGone;
 }
 
 /** The job after `cancelJob`, or undefined if the call must not change it. */
 export function cancelled(job: Job, group: Group): Job | undefined {
   if (!isQueued(job, group)) return undefined;
-  const progress: Progress = { state: "cancelled", isAsleep: false, place: undefined };
+  const progress: Progress = { state: "cancelled", isAsleep: false, ...UNPLACED };
   if (job.stage === "appended") return withProgress(job, group, progress);
   return { ...job, stage: "cancelled", in: { key: progress, none: progress } };
 }
@@ -132,8 +154,8 @@ export function retried(job: Job, group: Group): Job | undefined {
   const [state] = statesOf(job, group);
   const isPostponed = state === "waiting" && job.in[group].isAsleep === true;
   if (state === "retrying" || isPostponed) return withProgress(job, group, { isAsleep: false });
-  if (state !== "dead" || job.in[group].isDiscarded === true) return undefined;
-  return withProgress(job, group, { state: "waiting", isBeforeReset: false });
+  if (state !== "dead" || job.in[group].isDiscarded || isLost(job, group)) return undefined;
+  return withProgress(job, group, { state: "waiting" });
 }
 
 /** `response` is undefined if the outcome of the call is unknown. */
@@ -146,7 +168,9 @@ export function changed(
 ): Model[] {
   return resolveAll(model, reference).flatMap((job) => {
     const after = job && change(job, group);
-    const ifTrue = after === undefined ? [] : [withJob(model, after)];
+    const ifTrue = readingsOf(job, group)
+      .flatMap((each) => (each && change(each, group)) ?? [])
+      .map((each) => withJob(model, each));
     if (response === undefined) return [model, ...ifTrue];
     if (response) return ifTrue;
     return after === undefined || statesOf(job, group).includes("unknown") ? [model] : [];
@@ -162,12 +186,12 @@ export function leased(
 ): Model[] {
   const job = jobOf(model, serial);
   if (job === undefined || !mayRun(model, job, group)) return [];
-  if (isIntact && predecessorsOf(model, job, group, hasPriorities).length > 0) return [];
+  if (isIntact && predecessorsOf(model, job, group).length > 0) return [];
   if (isIntact && hasPriorities) {
     if (readyIn(model, group).some((other) => outranks(other, job))) return [];
     if (redrivenBefore(model, job, group).length > 0) return [];
   }
-  const running = withProgress(job, group, { state: "active", hasRun: true, place: undefined });
+  const running = withProgress(job, group, { state: "active", hasRun: true, ahead: undefined });
   return [withoutHeldUp(withJob(model, running), group)];
 }
 
@@ -180,30 +204,34 @@ export function reported(model: Model, group: Group, serial: number, progress: P
 /** Without `letters`, all dead jobs are redriven. */
 export function redriven(model: Model, group: Group, letters?: readonly number[]): Model {
   return model.map((job) => {
-    const { state, letter, copiedLetter } = job.in[group];
-    const isNamed = letters?.some((each) => each === letter || each === copiedLetter) ?? true;
-    const isChosen = state === "dead" && isNamed;
+    const { state, letter = -1 } = job.in[group];
+    const isChosen = state === "dead" && (letters?.includes(letter) ?? true);
     return (isChosen && retried(job, group)) || job;
   });
 }
 
 export function reset(model: Model, group: Group, partition: number, offset: number): Model {
   const isHere = (job: Job): boolean => job.stage === "appended" && job.partition === partition;
+  const isReplayed = (job: Job): boolean => job.offset >= offset && !job.isBelowLowest;
+  const queued = model.filter(
+    (job) => isHere(job) && !hasEnded(job.in[group]) && job.in[group].letter === undefined,
+  );
   const after = model.map((job): Job => {
     if (!isHere(job)) return job;
-    const { state, isObscured = false, isLetterGone, isUncounted } = job.in[group];
-    // A reset of a partition does not stop a redrive.
-    const isStale = isLetterGone && !isUncounted && (state === "waiting" || state === "retrying");
-    const staleLetters = (job.in[group].staleLetters ?? 0) + (isStale ? 1 : 0);
-    const stale = staleLetters > 0 ? { staleLetters } : {};
-    if (job.offset >= offset && !job.isBelowLowest) {
-      const oldLetters = lettersOf(job, group);
-      const replayed = { ...WAITING, isObscured, oldLetters, ...stale };
-      return { ...job, in: { ...job.in, [group]: replayed } };
+    const progress = job.in[group];
+    if (isReplayed(job)) {
+      return {
+        ...job,
+        in: { ...job.in, [group]: { ...WAITING, oldLetters: lettersOf(job, group) } },
+      };
     }
-    const hasEnded = ["finished", "dead", "cancelled"].includes(state);
-    if (hasEnded) return withProgress(job, group, { isBeforeReset: true });
-    return withProgress(job, group, { state: "unknown", ...stale });
+    if (queued.includes(job))
+      return withProgress(job, group, { state: "skipped", isAsleep: false });
+    // The lane of a key can begin before its first record.
+    const isPassed = queued.some((other) => group === "key" || other.offset < job.offset);
+    return progress.state === "finished" && isPassed
+      ? withProgress(job, group, { mayBeForgotten: true })
+      : job;
   });
-  return obscured(after, partition);
+  return withoutHeldUp(after, group);
 }

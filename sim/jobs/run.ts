@@ -1,12 +1,13 @@
 /**
  * The subject `jobs`: compares job ids, states, cancellation and priorities with a model, on the servers of `queues`.
  *
- * - J1: `produce()` adds a job exactly if its id is free, and at most once. Otherwise it returns the id's holder.
+ * - J1: `produce()` adds a job exactly if its id is free in the owner group, and at most once. Otherwise it returns the id's holder.
  * - J2: lookups and lists report the model's state, also after a restore.
  * - J3: the calls about one job change exactly the job that they should. A cancelled delayed job is never appended.
  * - J4: a leased job is due and has not ended, and its key and its id are free. Unless the leader's disk has been
  *   damaged, no ready job is more urgent, and redriven jobs keep their place (`order-rules.ts`).
  * - J5: after the faults, every call gets a response, and every job ends.
+ * - J6: only held jobs are copied. Under all rules, such a job outlives the retention of its record.
  * - J7: `jobCounts` is exact, apart from missing records. `cancelJobs` stops the jobs in its state, no later one, and
  *   reports their number.
  * - J8: within a priority, due and waiting jobs take turns, unless the leader is reading records.
@@ -16,7 +17,7 @@
  *
  * Under all rules, a change has no effect if it fails with an error after which clients repeat it.
  */
-import { type Entry, PRIORITIES_ENABLED } from "../../src/base/index.ts";
+import { chance, type Entry, PRIORITIES_ENABLED } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { KEEP } from "../queues/clients.ts";
@@ -36,6 +37,8 @@ const SETTLE_MS = 120_000;
 const STEP_MS_MIN = 300;
 /** With tiny segments, storage would take most of the CPU time. */
 const SIZES = { segmentBytesMax: 32_768, freeBytesMin: 0 };
+/** It has room for all unfinished jobs, but not for all ended ones. */
+const SMALL_TABLE_ROWS = 40;
 const RESTORE_CHANCE = 0.012;
 const COMBINED_FAULT_CHANCE = 0.25;
 /** With tiering, only the last two segments stay on the disk. */
@@ -45,13 +48,18 @@ const FULL_RATIO = 0.7;
 
 export async function runJobs(options: RunOptions): Promise<RunResult> {
   const world = worldOf(options);
-  const logs = [PLAIN, PRIORITIZED].map((topic) => new LogEvents(topic));
+  const evicts = options.seed % 3 === 0;
+  const owners = world.random("owners");
+  const logs = [PLAIN, PRIORITIZED].map(
+    (topic) => new LogEvents(topic, { owner: chance(owners, 0.5) ? "key" : "none", evicts }),
+  );
   // The model learns of entries from the messages between replicas.
   const follow = (entry: Entry): void => logs.forEach((log) => log.committed(entry));
   const localBytes = options.seed % 2 === 0 ? LOCAL_BYTES : 0;
   const blocksRedrives = options.seed % 4 === 0;
   const stage = new Stage(world, Math.max(2, options.replicas), follow, localBytes);
   stage.resize(SIZES);
+  if (evicts) stage.jobRowsMax = SMALL_TABLE_ROWS;
   const { cluster, counts } = stage;
   const workloads = logs.map(
     (log) => new Workload(stage, new Clients(stage, new Endpoint(stage), log), blocksRedrives),
@@ -74,7 +82,7 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
     const endpoint = new Endpoint(stage);
     await finish("the topics are created", [
       createTopic(endpoint, FENCES),
-      createQueue(endpoint, PLAIN),
+      createQueue(endpoint, logs[0] as LogEvents),
     ]);
     const nemesis = new Nemesis(cluster);
     startStorageFaults(cluster);
@@ -125,9 +133,9 @@ async function storm(
   workload: Workload,
   hasWaitingWorkers: () => boolean,
 ): Promise<void> {
-  const { endpoint, topic } = workload.clients;
+  const { clients } = workload;
   const restores: Promise<void>[] = [];
-  await createQueue(endpoint, topic);
+  await createQueue(clients.endpoint, clients);
   while (stage.isStormy) {
     const pause = stage.sleep(STEP_MS_MIN);
     await (hasWaitingWorkers() ? workload.feedWaitingWorker() : workload.advance());
@@ -177,9 +185,13 @@ function createTopic(endpoint: Endpoint, name: string): Promise<void> {
   });
 }
 
-async function createQueue(endpoint: Endpoint, topic: string): Promise<void> {
+/** The oldest group becomes the owner. */
+async function createQueue(
+  endpoint: Endpoint,
+  { topic, setup }: Pick<LogEvents, "topic" | "setup">,
+): Promise<void> {
   await createTopic(endpoint, topic);
-  await endpoint.surely(({ consumers }) =>
-    Promise.all(GROUPS.map((group) => consumers.work(workRequest(group, topic), CALLER))),
-  );
+  for (const group of new Set([setup.owner, ...GROUPS])) {
+    await endpoint.surely(({ consumers }) => consumers.work(workRequest(group, topic), CALLER));
+  }
 }

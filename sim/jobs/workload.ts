@@ -11,7 +11,6 @@ import {
   GROUPS,
   HIGH,
   isOpen,
-  isRedriven,
   isUnfinished,
   jobOf,
   lettersOf,
@@ -62,6 +61,7 @@ export class Workload {
     const { clients } = this;
     const stage = this.#stage;
     const group = stage.pick(...GROUPS);
+    await this.#finishErasures();
     const job = this.#anyJob();
     if (job !== undefined && stage.chance(0.06)) {
       // No poll races with these. If its response were lost, the model would miss a lease on a deleted record.
@@ -69,8 +69,9 @@ export class Workload {
         this.#remove(job, group),
         this.#soon(() => this.#produce(job)),
       );
+      await this.#finishErasures();
       await clients.step(this.#produce(job));
-    } else if (job?.stage === "appended" && stage.chance(0.03)) {
+    } else if (job?.stage === "appended" && this.#mayReset(group) && stage.chance(0.04)) {
       await this.#reset(job, group);
     } else if (stage.chance(0.07)) {
       await this.#cancelAll(job, group);
@@ -165,12 +166,13 @@ export class Workload {
   /** Call this right after a step. It later restores that moment, and continues from the model of that moment. */
   async restoreLater(): Promise<void> {
     const stage = this.#stage;
-    const { topic, models, model, checkedIndex: index } = this.clients;
+    const { topic, models, model, checkedIndex: index, deletedBefore } = this.clients;
     const leases = [...this.clients.leases];
     const unanswered = this.clients.unanswered.filter(({ order }) => jobOf(model, order.serial));
     await stage.sleep(RESTORE_AGE_MS);
     if (index >= (stage.objects.head?.packsEnd ?? 0)) return;
-    const log = new LogEvents(topic);
+    const log = new LogEvents(topic, this.clients.setup);
+    log.deletedBefore.splice(0, Infinity, ...deletedBefore);
     for (let at = 1; at <= index; at++) log.committed(stage.cluster.fullLog.entryAt(at) as Entry);
     log.take();
     await restoreTo(stage, index, {
@@ -331,7 +333,7 @@ export class Workload {
     if (draw < 51) {
       const failed = clients.model.filter(
         (each) =>
-          each.in[group].isAsleep || ["retrying", "dead"].includes(statesOf(each, group).join()),
+          each.in[group].isAsleep || ["retrying", "dead"].includes(statesOf(each, group)[0] ?? ""),
       );
       return clients.change(
         "retry",
@@ -384,7 +386,7 @@ export class Workload {
   async #redrive(group: Group): Promise<void> {
     const { clients } = this;
     if (!this.#resetGroups.has(group)) return clients.redrive(group);
-    const dead = clients.model.filter((job) => statesOf(job, group).join() === "dead");
+    const dead = clients.model.filter((job) => job.in[group].state === "dead");
     if (dead.length > 0) {
       await clients.redrive(
         group,
@@ -396,17 +398,30 @@ export class Workload {
   #remove(job: Job, group: Group): Promise<void> {
     const stage = this.#stage;
     if (job.stage === "appended" && stage.chance(0.4)) return this.clients.deleteThrough(job);
-    return this.clients.erase(job, stage.chance(0.5) ? group : undefined);
+    const isLetter = job.in[group].letter !== undefined && stage.chance(0.5);
+    return isLetter ? this.clients.eraseLetters(job, [group]) : this.clients.erase(job);
   }
 
-  /** A reset needs a group without leases. It would not stop a redrive, whose letters the model would lose track of. */
+  /** An erasure ends with the letters that were written while it ran. */
+  async #finishErasures(): Promise<void> {
+    const { clients } = this;
+    const isLeft = (job: Job): boolean =>
+      job.gone === "erased" && GROUPS.some((group) => lettersOf(job, group).length > 0);
+    for (let job; (job = clients.models.flat().find(isLeft));) {
+      await clients.step(clients.eraseLetters(job, GROUPS));
+    }
+  }
+
+  /** The model does not know which rows were evicted, so it could not tell which replayed jobs hold their id. */
+  #mayReset(group: Group): boolean {
+    const { owner, evicts } = this.clients.setup;
+    return !evicts || group !== owner;
+  }
+
+  /** A reset needs a group without leases. */
   async #reset(job: Job, group: Group): Promise<void> {
     const { clients } = this;
     await this.#finishLeases(group);
-    for (const each of clients.model.filter((other) => isRedriven(other, group))) {
-      await clients.step(clients.change("cancel", group, this.#referenceTo(each)));
-    }
-    if (clients.models.flat().some((each) => isRedriven(each, group))) return;
     this.#resetGroups.add(group);
     const offset = Math.max(0, job.offset + 1 - this.#stage.below(5));
     await clients.step(

@@ -13,7 +13,7 @@ import { DEAD_ORDERS, idOf, JOB_TOPICS, jobName, ORDERS, PARCELS } from "./jobs.
 import type { ClientHistory } from "./jobs.ts";
 
 /** The largest difference between the clocks of two machines. */
-const CLOCK_SKEW_MS = 200;
+export const CLOCK_SKEW_MS = 200;
 
 interface Job {
   readonly name: string;

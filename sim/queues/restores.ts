@@ -101,7 +101,7 @@ export async function restoreTo(stage: Stage, index: number, checker: RestoreChe
     });
     // Retention runs before the groups have started, while they load, and afterwards.
     await replica.retention.look();
-    const served = serve(replica, clock, random);
+    const served = serve(replica, clock, random, { jobRowsMax: stage.jobRowsMax });
     const { consumers, coordinator } = served;
     await Promise.all([replica.retention.look(), consumers.loaded(), coordinator.loaded()]);
     await stage.sleep(1_500);

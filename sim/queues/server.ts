@@ -4,6 +4,7 @@ import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import type { Replica, TotalRetentionOptions } from "../../src/cluster/replica/index.ts";
 import { GroupAdmin, GroupRetentionGuard, RemovalFence } from "../../src/groups/admin/index.ts";
 import { Consumers } from "../../src/groups/consumers/driver/index.ts";
+import { delays } from "../../src/groups/consumers/driver/limits.ts";
 import { Coordinator, GroupService } from "../../src/groups/kafka/driver/index.ts";
 import { Meter } from "../../src/server/service/memory/meter.ts";
 import type { Log } from "../../src/storage/log/index.ts";
@@ -24,15 +25,18 @@ export interface Served {
   readonly admin: GroupAdmin;
 }
 
-/** Gets the outcome of each batch that the groups add to an entry. */
-type OnExtended = (outcome: Promise<unknown>) => void;
+interface ServeOptions {
+  /** Gets the outcome of each batch that the groups add to an entry. */
+  readonly onExtended?: (outcome: Promise<unknown>) => void;
+  readonly jobRowsMax: number | undefined;
+}
 
 /** Both kinds of groups above a replica, wired as in a server. Nothing is forwarded. */
 export function serve(
   replica: Replica,
   clock: Clock,
   random: Random,
-  onExtended?: OnExtended,
+  { onExtended, jobRowsMax }: ServeOptions,
 ): Served {
   const schedule = (task: () => void): void => void clock.after(0, task);
   const topics = new ClusterLog(replica, {
@@ -68,6 +72,7 @@ export function serve(
     isKafkaGroup: () => Promise.resolve(false),
     random,
     schedule,
+    delayLimits: jobRowsMax === undefined ? undefined : { ...delays, jobIdsMax: jobRowsMax },
     meter: new Meter({ clock }),
   });
   const kafka = new GroupService(
@@ -98,11 +103,11 @@ export class Server implements Companion {
   sizes: DiskSizes | undefined;
   /** Writes the archive. */
   readonly #tier: Tier;
-  readonly #onExtended: OnExtended;
+  readonly #options: () => ServeOptions;
   #served: Served | undefined;
 
-  constructor(tier: Tier, onExtended: OnExtended) {
-    this.#onExtended = onExtended;
+  constructor(tier: Tier, options: () => ServeOptions) {
+    this.#options = options;
     this.#tier = tier;
   }
 
@@ -116,7 +121,7 @@ export class Server implements Companion {
 
   started(replica: Replica): void {
     const { process, random } = this.#tier.machine;
-    this.#served = serve(replica, process.clock, random, this.#onExtended);
+    this.#served = serve(replica, process.clock, random, this.#options());
     this.#tier.started(replica);
   }
 

@@ -24,6 +24,8 @@ export class Stage {
   readonly history: ClientHistory = new ClientHistory();
   readonly counts: Record<string, number> = {};
   isStormy = false;
+  /** The size of the job table, from each server's next start on. Default: that of the memory plan. */
+  jobRowsMax: number | undefined;
   readonly #servers: Server[] = [];
   readonly #random: Random;
 
@@ -47,9 +49,10 @@ export class Stage {
     };
     const swarm = { ...drawMixture(world.random("mixture")).swarm, tiny: true };
     this.cluster = new ReplicaCluster(world, replicas, swarm, (machine) => {
-      const server = new Server(new Tier(machine, archive), (outcome) =>
-        this.combined.extended(machine, outcome),
-      );
+      const server = new Server(new Tier(machine, archive), () => ({
+        onExtended: (outcome) => this.combined.extended(machine, outcome),
+        jobRowsMax: this.jobRowsMax,
+      }));
       return (this.#servers[machine.number - 1] = server);
     });
     this.cluster.logStart.ordered(Infinity);
