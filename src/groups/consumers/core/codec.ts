@@ -15,6 +15,7 @@
  * 9 clusters count · cluster id…
  * 10 restart   discards all that was replayed, because a migration begins again
  * 11 migrated  the records of version 1 no longer count
+ * 12 erased    earlier records have the hash of an erased id, so a rewrite is due
  * run        count · (offset − the offset before it)…, for the leased records after `from`
  * trouble    suspect to · ended serial · failures · expiries · expired probes
  * lease      serial · its from − from · its to − from · [worker · request id · lease ms · endless u8 · policy]
@@ -55,6 +56,7 @@ const ITEM = {
   clusters: 9,
   restart: 10,
   migrated: 11,
+  erased: 12,
 } as const;
 const GROUP_FLAGS = ["isPaused", "ownsIds", "isQueue", "isRetired"] as const;
 const FLAG = {
@@ -106,7 +108,7 @@ export class StateWriter {
     this.#fields.u8(STATE_VERSION);
   }
 
-  mark(mark: "restart" | "migrated"): void {
+  mark(mark: "restart" | "migrated" | "erased"): void {
     this.#fields.u8(ITEM[mark]);
   }
 
@@ -322,6 +324,8 @@ export function replay(state: StoredState, record: Uint8Array, offset: number, s
       Object.assign(state, emptyState());
     } else if (item === ITEM.migrated) {
       state.isMigrated = true;
+    } else if (item === ITEM.erased) {
+      state.hasErasedRows = true;
     } else {
       throw fields.malformed(`has an unexpected item of kind ${item}`);
     }

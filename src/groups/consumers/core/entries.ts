@@ -44,6 +44,7 @@ export function takeEntry(context: Context): StateEntry {
   if (changes.hasClusters) writer.clusters(rows);
   const unplaced = table.changed.length === 0 ? [] : writeRows(context, writer);
   if (changes.marks?.includes("migrated") === true) writer.mark("migrated");
+  if (changes.marks?.includes("erased") === true) writer.mark("erased");
   const record = writer.finish();
   const { length } = rows.clusters;
   const complete = (): Uint8Array => {

@@ -150,6 +150,8 @@ export interface StoredState {
   readonly rows: Rows;
   /** Whether a migration has completed in these records. */
   isMigrated: boolean;
+  /** Whether these records have the hash of an erased id. */
+  hasErasedRows?: boolean;
 }
 
 /** Adjusts a lane's timestamp after a clock step. 0 means unset, and stays 0. */

@@ -82,7 +82,7 @@ export class TableUpkeep {
       };
       const removals: Removals = {
         lowest: log.lowestOffset,
-        isErased: (offset) => log.isErased(offset) && (this.hasErasedRows = true),
+        isErased: (offset) => log.isErased(offset) && this.#noteErased(),
         ...(log.isCompacted === true && { isCompactedAway }),
       };
       // A read wakes the group by itself.
@@ -162,7 +162,15 @@ export class TableUpkeep {
       return true;
     });
     for (const row of erased) transitions.evict(group, row);
-    this.hasErasedRows ||= erased.length > 0;
+    if (erased.length > 0) this.#noteErased();
+  }
+
+  /** The mark lets the next leader do the rewrite if this one fails first. */
+  #noteErased(): true {
+    const marks = (this.#core.context.changes.marks ??= []);
+    if (!marks.includes("erased")) marks.push("erased");
+    this.hasErasedRows = true;
+    return true;
   }
 
   /** Returns what was seen of this partition before. */
