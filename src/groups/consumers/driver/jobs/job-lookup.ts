@@ -188,9 +188,7 @@ export class JobView {
     const { group } = source;
     const log = lettersOf(this.#groups.deps.topics, group);
     const offset = log && this.#groups.listedLetters.get(log, source.partition, job.offset);
-    if (log === undefined || offset === undefined) {
-      return job.keyHash !== undefined && isGone(job) ? DELETED : UNKNOWN;
-    }
+    if (log === undefined || offset === undefined) return UNKNOWN;
     if (group.wanted.has(offset)) return this.ofWanted(offset);
     const isDead =
       !group.settled.has(offset) &&
