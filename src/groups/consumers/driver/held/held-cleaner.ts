@@ -53,14 +53,22 @@ export class HeldCleaner {
   /** The number of unneeded records that the last pass has left. */
   #garbageLeft = 0;
   #groupIds: number[] = [];
-  /** Set after a group was deleted, because its topic's records must not linger. */
+  /** The topics whose jobs may have left records, although they have ended. */
+  readonly #topicIds = new Set<number>();
+  /** Set after a group or topic was deleted, because its records must not linger. */
   #mustClean = false;
 
   constructor(host: Host) {
     this.#host = host;
   }
 
+  /** Call it before the groups of deleted topics are deleted. */
   sweep(): void {
+    const { core, deps } = this.#host.groups;
+    for (const { topicId } of core.all()) this.#topicIds.add(topicId);
+    for (const id of this.#topicIds) {
+      if (deps.topics.withId(id) === undefined && this.#topicIds.delete(id)) this.#mustClean = true;
+    }
     if (this.#isRunning) return;
     this.#isRunning = true;
     // After a failure, the next sweep tries again.
