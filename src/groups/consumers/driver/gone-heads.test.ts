@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONSUMERS_TOPIC } from "#base";
+import { CONSUMERS_TOPIC, HELD_TOPIC } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../cluster/replica/testing/compacted.ts";
+import { errorsOf } from "./testing/jobs.ts";
 import { KEY, offsetsOf, resultOf, textOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 
@@ -17,12 +18,10 @@ const REMOVALS: Readonly<Record<string, (rig: Rig) => Promise<void>>> = {
   },
 };
 
-const errorsOf = (rig: Rig): string[] | undefined =>
-  rig.consumers.table?.describe(KEY, 10)?.lanes.map(({ error }) => error);
-
-/** The keys of the records of the state that have a text. */
+/** The keys of the internal records that have a text. */
 async function storedWith(rig: Rig, text: string): Promise<(string | undefined)[]> {
-  const records = await rig.read(CONSUMERS_TOPIC);
+  const topics = [CONSUMERS_TOPIC, HELD_TOPIC].filter((name) => rig.topics.named(name));
+  const records = (await Promise.all(topics.map((name) => rig.read(name)))).flat();
   return records.filter(({ value }) => textOf(value)?.includes(text)).map(({ key }) => textOf(key));
 }
 
@@ -48,9 +47,10 @@ test("a record that a round keeps waits for its next attempt", () =>
   withRig(async (rig) => {
     await rig.produce(["a", "b", "b"]);
     await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: HOUR_MS, error: "no" }));
+    await rig.pass(1);
     await REMOVALS["replaced"]?.(rig);
     assert.deepEqual(offsetsOf(await rig.lease({ waitMs: 10_000 })), [2]);
-    assert.deepEqual(errorsOf(rig), ["no", ""]);
+    assert.deepEqual(await errorsOf(rig), ["no", ""]);
   }));
 
 test("a handler keeps its key after the erasure of its record, and its error is not stored", () =>
@@ -78,14 +78,14 @@ test("an error is stored once, apart from the state, which stays valid without i
     const topicId = rig.topics.named(KEY.topic)?.id;
     assert.deepEqual(await storedWith(rig, "secret"), [`${topicId}/0/0`]);
 
-    const state = await rig.read(CONSUMERS_TOPIC);
-    const from = state.findIndex(({ value }) => textOf(value)?.includes("secret"));
+    const held = await rig.read(HELD_TOPIC);
+    const from = held.findIndex(({ value }) => textOf(value)?.includes("secret"));
     await rig.replica.eraser.eraseRecords(
-      { topic: CONSUMERS_TOPIC, partition: 0 },
+      { topic: HELD_TOPIC, partition: 0 },
       { from, to: from + 1 },
     );
     await rig.failOver();
-    assert.deepEqual(errorsOf(rig), ["the text of the error is not available", "other"]);
+    assert.deepEqual(await errorsOf(rig), ["", "other"]);
   }));
 
 test("a group without workers loses the error and the lane of an erased record", () =>
@@ -94,7 +94,7 @@ test("a group without workers loses the error and the lane of an erased record",
     await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: HOUR_MS, error: "secret" }));
     await rig.failOver();
     await REMOVALS["erased"]?.(rig);
-    assert.ok(!errorsOf(rig)?.includes("secret"));
+    assert.ok(!(await errorsOf(rig)).includes("secret"));
     await rig.until(() => rig.summary.skippedRecords === 1, 100);
-    assert.deepEqual([errorsOf(rig), rig.clock.monotonic() < HOUR_MS], [[], true]);
+    assert.deepEqual([await errorsOf(rig), rig.clock.monotonic() < HOUR_MS], [[], true]);
   }));

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC } from "#base";
 import type { WorkRequest, WorkResult } from "#base";
+import { STATE_VERSION } from "#groups/consumers/core";
 import { checkWorkRequest } from "./request.ts";
+import { errorsOf } from "./testing/jobs.ts";
 import { KEY, offsetsOf, requestOf, resultOf, withRig } from "./testing/rig.ts";
 
 const STATE = { topic: CONSUMERS_TOPIC, partition: 0 };
@@ -114,20 +116,27 @@ test("a group is in use while a poll waits on a follower, until its worker leave
     }
   }));
 
-test("a rewrite over several entries deletes the older records, and keeps all lanes", () =>
+test("a rewrite over several entries deletes the older records, and keeps all retrying jobs", () =>
   withRig(async (rig) => {
-    await rig.produce(Array.from({ length: 1_000 }, (_, at) => `key ${at}`));
-    const leases = await rig.lease({ maxLeases: 1_000 });
-    await rig.report(...leases.map((lease) => resultOf(lease, "fail", { error: "x".repeat(300) })));
-    const before = rig.consumers.table?.describe(KEY, 1_000)?.lanes;
+    await rig.produce(Array.from({ length: 3_000 }, (_, at) => `key ${at}`));
+    for (let count = 0; count < 3; count++) {
+      const leases = await rig.lease({ maxLeases: 1_000 });
+      await rig.report(...leases.map((lease) => resultOf(lease, "fail", { error: lease.lease })));
+    }
+    const described = async () => {
+      const table = await rig.consumers.loaded();
+      const lanes = table.describe(KEY, 3_000)?.lanes ?? [];
+      const errors = await errorsOf(rig, 3_000);
+      return lanes.map((lane, at) => ({ ...lane, error: errors[at] }));
+    };
+    const before = await described();
     const next = rig.topics.partition(STATE)?.highWatermark ?? 0;
     assert.equal(await rig.consumers.rewrite(), true);
     const { lowestOffset, highWatermark } = rig.topics.partition(STATE) ?? assert.fail();
-    // Ten entries, and a record for each error.
-    assert.deepEqual([lowestOffset, highWatermark], [next, next + 10 + 1_000]);
+    assert.deepEqual([lowestOffset, highWatermark], [next, next + 3]);
     await rig.failOver();
-    assert.equal(before?.length, 1_000);
-    assert.deepEqual(rig.consumers.table?.describe(KEY, 1_000)?.lanes, before);
+    assert.equal(new Set(before.map(({ error }) => error)).size, 3_000);
+    assert.deepEqual(await described(), before);
   }));
 
 test("after the deletion of the state, groups begin again", () =>
@@ -144,7 +153,7 @@ test("after the deletion of the state, groups begin again", () =>
 test("a state of a newer version is refused", () =>
   withRig(async (rig) => {
     await rig.work();
-    await rig.topics.append({ value: Uint8Array.of(2) }, { to: STATE });
+    await rig.topics.append({ value: Uint8Array.of(STATE_VERSION + 1) }, { to: STATE });
     await assert.rejects(rig.failOver(), { code: "UNSUPPORTED_FORMAT" });
     assert.equal(rig.consumers.table, undefined);
   }));

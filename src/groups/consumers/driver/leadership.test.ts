@@ -64,12 +64,12 @@ test("a slow read of the next leader does not use up the lease of a repeated cal
     await rig.produce(["a"]);
     const { records } = await rig.leaseOne(SHORT);
     await rig.failOver();
-    const slow = new Deferred<{ records: typeof records; lostBelow: number }>();
+    const slow = new Deferred<{ records: typeof records; lost: [] }>();
     const { mock } = t.mock.method(GroupRecords.prototype, "fetchLeased", () => slow.promise);
     const repeated = rig.lease(SHORT);
     await rig.until(() => mock.callCount() > 0);
     await rig.pass(2 * LEASE_MS);
-    slow.resolve({ records, lostBelow: 0 });
+    slow.resolve({ records, lost: [] });
     assert.deepEqual(offsetsOf(await repeated), [0]);
     await assertWholeLeaseLeft(rig);
   }));

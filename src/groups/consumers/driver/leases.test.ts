@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC, ProglogError } from "#base";
 import type { Lease } from "#base";
+import { errorsOf } from "./testing/jobs.ts";
 import { bytes, KEY, offsetsOf, requestOf, resultOf, textOf, withRig } from "./testing/rig.ts";
 
 const RUNS = { runRecords: 100, settings: { order: "partition" } } as const;
@@ -103,7 +104,8 @@ test("a failure waits for its backoff, and a postponed record uses no attempt", 
     await rig.pass(799);
     assert.deepEqual(await rig.lease(), []);
     const [lane] = rig.consumers.table?.describe(KEY, 10)?.lanes ?? [];
-    assert.deepEqual([lane?.offset, lane?.failures, lane?.error], [0, 1, "é".repeat(512)]);
+    const errors = await errorsOf(rig);
+    assert.deepEqual([lane?.offset, lane?.failures, errors], [0, 1, ["é".repeat(512)]]);
     await rig.pass(402);
     await rig.report(resultOf(await rig.leaseOne(), "release", { delayMs: 60_000 }));
     await rig.pass(59_999);
@@ -147,7 +149,7 @@ test("changed, foreign and old tokens finish nothing", () =>
     assert.equal(rig.summary.lagRecords, 2);
   }));
 
-test("a run continues after a result, and is repeated from its failed record", () =>
+test("a run continues after a result, and its failed record is retried alone", () =>
   withRig(async (rig) => {
     await rig.produce(["a", "b", "c", "d"]);
     await rig.produce(["e"], 1);
@@ -163,7 +165,9 @@ test("a run continues after a result, and is repeated from its failed record", (
     assert.deepEqual(await rig.report(failed, resultOf(run)), ["LEASE_LOST"]);
     await rig.produce(["f"]);
     const again = await rig.leaseOne(RUNS);
-    assert.deepEqual([offsetsOf([again]), again.attempt], [[2, 3, 4], 2]);
+    assert.deepEqual([offsetsOf([again]), again.attempt], [[2], 2]);
+    const rest = await rig.leaseOne({ ...RUNS, results: [resultOf(again)] });
+    assert.deepEqual([offsetsOf([rest]), rest.attempt], [[3, 4], 1]);
     await assert.rejects(
       rig.lease({ settings: { order: "key" } }),
       /uses the ordering mode "partition"/,

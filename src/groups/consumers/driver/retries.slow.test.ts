@@ -57,7 +57,7 @@ for (const [partitions, maxLeases] of [
 
 test("in a large group, neighbouring records are due together, and others are not", () =>
   withRig(async (rig) => {
-    const count = consumerLimits.ownJitterLanesMax + consumerLimits.sharedJitterOffsets;
+    const count = consumerLimits.ownJitterJobsMax + consumerLimits.sharedJitterOffsets;
     await rig.produce(new Array(count).fill({ value: null }));
     await failAll(rig, count);
     await rig.pass(8_500);

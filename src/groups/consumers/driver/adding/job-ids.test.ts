@@ -1,23 +1,19 @@
 import assert from "node:assert/strict";
-import { test, type TestContext } from "node:test";
-import { JOB_ID_HEADER, JOB_ROWS_PARTITION, ProglogError } from "#base";
+import { test } from "node:test";
+import { CONSUMERS_TOPIC, JOB_ID_HEADER } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { findPartition } from "#server/service";
-import * as driverLimits from "../limits.ts";
+import { ENDED_ROW_MS } from "../../core/table/eviction.ts";
+import type { Dependencies } from "../options.ts";
+import { StateReader } from "../state-reader.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
+import { addJobs, CALLER, finish, groupOf, withRoomFor } from "../testing/jobs.ts";
 import { bytes, headersOf, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
-import { JobEndings } from "../job-ids/job-endings.ts";
-import { JobRoom } from "../job-ids/job-room.ts";
-import { JobRows } from "../job-ids/job-rows.ts";
-import * as limits from "../job-ids/limits.ts";
-import { RowReviews } from "../job-ids/row-reviews.ts";
 
-/** One topic's share is 14 ids. */
-const FEW_IDS = { delayLimits: { ...driverLimits.delays, jobIdsMax: 16 } };
+const FEW_IDS = withRoomFor(16);
 const FULL = { code: "RESOURCE_EXHAUSTED", details: { limit: "job_ids" } };
-const CALLER = { subject: "", mayReadLetters: () => true, rejection: () => undefined };
 const ORDERS = { topic: "orders", partition: 0 };
 
 async function add(rig: Rig, fields: ScheduleChange, topic?: string): Promise<ScheduleResult> {
@@ -26,44 +22,26 @@ async function add(rig: Rig, fields: ScheduleChange, topic?: string): Promise<Sc
 }
 
 function addMany(rig: Rig, prefix: string, length: number): Promise<ScheduleResult[]> {
-  return send(
-    rig,
-    Array.from({ length }, (_, at) => later("job", { jobId: `${prefix}${at}`, callToken: "t" })),
-  );
+  return addJobs(rig, prefix, length, { callToken: "t" });
 }
 
 async function isHeld(rig: Rig, jobId: string): Promise<boolean> {
   return (await add(rig, { jobId })).duplicate;
 }
 
-async function finish(rig: Rig, group: string = KEY.group): Promise<void> {
-  const leases = await rig.lease({ group, maxLeases: 100, waitMs: 30_000 });
-  await rig.work({ group, results: leases.map((lease) => resultOf(lease)) });
-}
-
 async function stateOf(rig: Rig, job: ScheduleResult | { jobId: string }): Promise<string> {
   return (await (await rig.consumers.jobs()).stateOf(KEY, job, CALLER)).state;
 }
 
-/** Makes the clock a manual one, and announces its next step as a test server does. */
-function stepManualClock(rig: Rig, ms = 1): Promise<void> {
-  Object.assign(rig.clock, { isManual: true });
-  return rig.consumers.noteEndedJobs(rig.clock.now() + ms);
-}
-
-async function addBacklog(rig: Rig, count: number): Promise<void> {
-  for (let at = 0; at < count; at += 256) await addMany(rig, `${at}-`, 256);
-}
-
+/** The number of rows that a new leader would read. */
 async function storedRows(rig: Rig): Promise<number> {
-  const keys = new Set<string>();
-  for (const { key, value } of await rig.read(storeOf(rig).topic, JOB_ROWS_PARTITION)) {
-    if (key?.length === 16) keys[value === null ? "delete" : "add"](key.join());
-  }
-  return keys.size;
+  const deps = { topics: rig.topics, clock: rig.clock, schedule: setImmediate };
+  const reader = new StateReader(deps as unknown as Dependencies);
+  await reader.catchUp(new AbortController().signal);
+  return reader.stored.rows.size;
 }
 
-test("an id is held until every group has ended its job, also on a new leader", () =>
+test("an id is held until the oldest group has ended its job, also on a new leader", () =>
   withRig(async (rig) => {
     await rig.produce(["plain"]);
     const change = { jobId: "a", record: { key: bytes("k"), value: null } };
@@ -100,17 +78,6 @@ test("a row has the right offset if another append overtakes its entry", (t) =>
     await add(rig, { jobId: "a" });
     await rig.failOver();
     assert.equal((await add(rig, { jobId: "a" })).offset, 2);
-  }));
-
-test("a Kafka group holds an id until it commits a later offset", () =>
-  withRig(async (rig) => {
-    let committed = 0;
-    const behind = (_: unknown, offset: number) => (committed < offset ? "kafka" : undefined);
-    await rig.failOver({ kafkaGroups: { loaded: () => Promise.resolve(), behind } });
-    await add(rig, { jobId: "a" });
-    assert.equal(await isHeld(rig, "a"), true);
-    committed = 1;
-    assert.equal(await isHeld(rig, "a"), false);
   }));
 
 test("without groups, an id lasts until retention or compaction removes its record", () =>
@@ -172,20 +139,19 @@ test("a retry fails if its job may have been forgotten", () =>
     assert.equal((await retry("new", 1_000))[0]?.offset, 24);
   }));
 
-test("a full topic rejects only its own new ids, and ended ids give way", (t) =>
+test("a full topic rejects only its own new ids, and ended ids give way", () =>
   withRig(async (rig) => {
     await rig.failOver(FEW_IDS);
     await addMany(rig, "a", 14);
     await assert.rejects(add(rig, { jobId: "more" }), FULL);
-    const searches = t.mock.method(JobRoom.prototype, "make");
-    assert.deepEqual([await isHeld(rig, "a0"), searches.mock.callCount()], [true, 0]);
+    assert.equal(await isHeld(rig, "a0"), true);
     await add(rig, { jobId: "a" }, "other");
     for (const prefix of ["b", "c", "d"]) {
       await finish(rig);
       await addMany(rig, prefix, 13);
     }
     await rig.pass(1);
-    assert.equal(await storedRows(rig), 15);
+    assert.equal(await storedRows(rig), 16);
     await finish(rig);
     for (const jobId of "bcde") await add(rig, { jobId }, "other");
     assert.equal((await add(rig, { jobId: "a" }, "other")).duplicate, true);
@@ -210,10 +176,10 @@ test("delays beyond the limit of ids are released, and evict no unfinished id", 
 test("an ended id is remembered for a day, and a reset revives it", () =>
   withRig(async (rig) => {
     await addMany(rig, "a", 2);
-    await rig.pass(2 * limits.endedRowMs);
+    await rig.pass(2 * ENDED_ROW_MS);
     await finish(rig);
     await rig.pass(1_000);
-    await rig.pass(limits.endedRowMs - 2_000);
+    await rig.pass(ENDED_ROW_MS - 2_000);
     assert.equal(await stateOf(rig, { jobId: "a0" }), "finished");
     await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 1 }] });
     await rig.pass(4_000);
@@ -223,105 +189,22 @@ test("an ended id is remembered for a day, and a reset revives it", () =>
     );
   }));
 
-test("a step of a manual clock reviews neither delayed nor ended jobs", (t) =>
-  withRig(async (rig) => {
-    await addMany(rig, "ended", 5);
-    await finish(rig);
-    await stepManualClock(rig);
-    await add(rig, { jobId: "delayed", delayMs: 60_000 });
-    await addMany(rig, "waiting", 2);
-    const reviews = t.mock.method(JobEndings.prototype, "of");
-    await stepManualClock(rig);
-    assert.equal(reviews.mock.callCount(), 2);
-  }));
-
-test("a step of a manual clock notes the end of a job in a topic without ids", (t) =>
-  withRig(async (rig) => {
-    await add(rig, { delayMs: 5 });
-    await rig.pass(5);
-    await finish(rig);
-    const reviews = t.mock.method(JobEndings.prototype, "of");
-    await stepManualClock(rig);
-    assert.deepEqual(
-      reviews.mock.calls.map(({ result }) => result),
-      ["ended"],
-    );
-  }));
-
-/** Takes steps of a manual clock, and returns for each whether it reviewed all jobs. */
-async function fullReviews(t: TestContext, rig: Rig, stepsMs: number[]): Promise<boolean[]> {
-  const { mock } = t.mock.method(RowReviews.prototype, "reviewOldest");
-  const results: boolean[] = [];
-  for (const ms of stepsMs) {
-    await stepManualClock(rig, ms);
-    results.push(mock.calls.at(-1)?.arguments[0] === Infinity);
-  }
-  mock.restore();
-  return results;
-}
-
-test("a manual clock reviews a large backlog of all topics only every few steps", (t) =>
-  withRig(async (rig) => {
-    await addBacklog(rig, limits.reviewsPerManualStep);
-    assert.deepEqual(await fullReviews(t, rig, [1, 1]), [true, true]);
-    await add(rig, { jobId: "one more" }, "other");
-    assert.deepEqual(await fullReviews(t, rig, [1, 1, 1, 1]), [false, true, false, true]);
-  }));
-
-test("a manual clock reviews a large backlog before its steps add up to more than an hour", (t) =>
-  withRig(async (rig) => {
-    await addBacklog(rig, 3 * limits.reviewsPerManualStep);
-    const hourMs = limits.partlyReviewedMsMax;
-    assert.deepEqual(await fullReviews(t, rig, [hourMs + 1, hourMs]), [true, false]);
-    await rig.pass(hourMs);
-    assert.deepEqual(await fullReviews(t, rig, [1]), [true]);
-  }));
-
-test("each step of a manual clock notes the ends of a backlog's oldest jobs, however slowly", (t) =>
-  withRig(async (rig) => {
-    await addBacklog(rig, 2 * limits.reviewsPerManualStep);
-    const leases = await rig.lease({ maxLeases: 100 });
-    await rig.work({ results: leases.map((lease) => resultOf(lease)) });
-    const reviews = t.mock.method(JobEndings.prototype, "of");
-    let nowMs = rig.clock.monotonic();
-    const slow = t.mock.method(rig.clock, "monotonic", () => (nowMs += limits.reviewMsMax));
-    await stepManualClock(rig);
-    slow.mock.restore();
-    const endings = reviews.mock.calls.map(({ result }) => result);
-    assert.deepEqual(endings, [
-      ...Array<string>(100).fill("ended"),
-      ...Array<string>(limits.manualStepMissesMax).fill("unfinished"),
-    ]);
-  }));
-
-test("with a manual clock, one sweep removes all expired rows, even if that takes several entries", (t) =>
-  withRig(async (rig) => {
-    const count = 3 * limits.removedRowsPerStep;
-    await addBacklog(rig, count);
-    for (let left = count; left > 0; left -= 100) await finish(rig);
-    await stepManualClock(rig, limits.endedRowMs);
-    rig.clock.advance(limits.endedRowMs);
-    // As on a slow machine, an entry has time for only one step of removals.
-    const { mock } = t.mock.method(JobRows.prototype, "expired");
-    const startMs = rig.clock.monotonic();
-    t.mock.method(rig.clock, "monotonic", () => startMs + mock.callCount() * limits.reviewMsMax);
-    rig.consumers.followClock();
-    await rig.until(() => rig.consumers.activity([])?.isBusy === false);
-    assert.equal(await storedRows(rig), 0);
-    const removals = mock.calls.map(({ result }) => result?.length);
-    assert.deepEqual(removals, [count / 3, count / 3, count / 3, 0]);
-  }));
-
 test("a job that a reset has just revived is not evicted", () =>
   withRig(async (rig) => {
     await rig.failOver(FEW_IDS);
-    await addMany(rig, "a", 10);
-    await finish(rig);
-    await rig.pass(1_000);
+    for (const partition of [0, 1]) {
+      await addJobs(rig, `${partition}-`, 7, { partition });
+      await finish(rig);
+      await rig.pass(1_000);
+    }
     await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 0 }] });
-    await addMany(rig, "b", 10);
-    assert.equal(await isHeld(rig, "a0"), true);
-  }));
+    await addMany(rig, "b", 7);
+    await rig.pass(1);
+    assert.deepEqual(
+      [await isHeld(rig, "0-0"), await stateOf(rig, { jobId: "1-0" })],
+      [true, "unknown"],
+    );
+  }, 2));
 
 test("a delayed job holds its id, and its result outlasts a reschedule and the id's reuse", () =>
   withRig(async (rig) => {
@@ -401,6 +284,7 @@ test("the outputs of one result claim an id once, and a copied header claims not
 
 test("erasure frees an id at once, and removes its row", () =>
   withRig(async (rig) => {
+    await rig.work();
     await add(rig, { jobId: "now" });
     const jobs = await send(
       rig,
@@ -436,21 +320,83 @@ test("clearing, and recreating the topic, forget all ids", () =>
     assert.deepEqual([await isHeld(rig, "a0"), await stateOf(rig, old)], [false, "unknown"]);
   }));
 
-test("if the partition for job rows cannot be added, only jobId is rejected", () =>
+test("a job with an id is one entry with two batches, and needs no delay store", (t) =>
   withRig(async (rig) => {
-    const full = new ProglogError("RESOURCE_EXHAUSTED", "too many partitions");
-    await rig.failOver({
-      changeTopic: (change) =>
-        change.kind === "set"
-          ? Promise.reject(full)
-          : rig.replica.appends.changeTopic({ ...change, isOfServer: true }),
-    });
-    await assert.rejects(add(rig, { jobId: "a" }), /too many partitions/);
-    const job = await add(rig, { delayMs: 5, dedupeId: "x" });
-    assert.equal(job.receipt, undefined);
-    await rig.failOver();
-    assert.equal(await isHeld(rig, "a"), false);
-    assert.deepEqual(await add(rig, { dedupeId: "x" }), { ...job, duplicate: true });
-    rig.clock.advance(5);
-    await released(rig, 2);
+    await rig.work();
+    const { mock } = t.mock.method(rig.topics, "appendAll");
+    await add(rig, { jobId: "a", callToken: "t" });
+    assert.deepEqual(
+      mock.calls.map(({ arguments: [batches] }) => batches.map(({ to }) => to.topic)),
+      [["orders", CONSUMERS_TOPIC]],
+    );
+    assert.throws(() => storeOf(rig), { code: "UNKNOWN_LOG" });
+  }));
+
+for (const delayMs of [undefined, 50]) {
+  test(`a handler adds its own id again ${delayMs ? "with" : "without"} a delay, even in a full table`, () =>
+    withRig(async (rig) => {
+      await rig.failOver(FEW_IDS);
+      await addMany(rig, "a", 14);
+      const outputs = ["a0", "a0", "a1"].map((jobId) => ({
+        topic: "orders",
+        record: { value: null },
+        delay: { jobId, delayMs },
+      }));
+      assert.deepEqual(await rig.report(resultOf(await rig.leaseOne(), "done", { outputs })), []);
+      await rig.failOver(FEW_IDS);
+      assert.deepEqual(
+        [await stateOf(rig, { jobId: "a0" }), await isHeld(rig, "a0")],
+        ["waiting", true],
+      );
+      rig.clock.advance(50);
+      await released(rig, 15);
+      assert.deepEqual(
+        [(await add(rig, { jobId: "a0" })).offset, rig.summary.lagRecords],
+        [14, 14],
+      );
+    }));
+}
+
+test("a retry fails after a row has expired, but not after a test server has cleared the rows", () =>
+  withRig(async (rig) => {
+    const retry = (jobId: string) => {
+      const changes = [later("job", { jobId, callToken: "t" })];
+      return rig.consumers.schedule(
+        { topic: "orders", retryAgeMs: 2 * ENDED_ROW_MS, changes },
+        CALLER,
+      );
+    };
+    await rig.pass(1_000);
+    await addMany(rig, "a", 1);
+    await rig.consumers.clear();
+    await retry("b");
+    await finish(rig);
+    await rig.pass(ENDED_ROW_MS);
+    await assert.rejects(retry("c"), /no longer remembers/);
+  }));
+
+test("a retry fails after its job was erased", () =>
+  withRig(async (rig) => {
+    await rig.pass(1_000);
+    const changes = [later("job", { jobId: "a", callToken: "t" })];
+    await send(rig, changes);
+    await rig.replica.eraser.eraseRecords(ORDERS, { from: 0, to: 1 });
+    await rig.pass(1_000);
+    const retry = rig.consumers.schedule({ topic: "orders", retryAgeMs: 1_000, changes }, CALLER);
+    await assert.rejects(retry, /no longer remembers/);
+  }));
+
+test("a reused id counts once against the share, and a deleted topic gives its share back", () =>
+  withRig(async (rig) => {
+    await rig.failOver(FEW_IDS);
+    const changes = Array.from({ length: 14 }, (_, at) => later("job", { jobId: `a${at}` }));
+    await send(rig, changes);
+    await finish(rig);
+    await send(rig, changes);
+    const { table } = (await groupOf(rig)).context;
+    await assert.rejects(send(rig, changes, "other"), { ...FULL, message: /memory-limit/ });
+    await rig.deleteTopic("orders");
+    rig.clock.advance(1_000);
+    await rig.work({ topic: "other" });
+    assert.deepEqual([table.rows.size, (await send(rig, changes, "other")).length], [0, 14]);
   }));

@@ -5,6 +5,7 @@ import { LANE_LIMITS } from "#groups/consumers/core";
 import type { ConsumerChange } from "#server/service";
 import * as baseLimits from "../../../../base/limits.ts";
 import * as consumerLimits from "../../core/limits.ts";
+import { groupOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 
@@ -76,21 +77,21 @@ test("a change of an unknown group is rejected", () =>
 
 test("a retry ends one wait, or more waits than fit into an entry", (t) =>
   withRig(async (rig) => {
-    await rig.produce(keys(1_000));
-    const failure = { delayMs: HOUR_MS, error: "x".repeat(2_000) };
-    await rig.report(
-      ...(await rig.lease({ maxLeases: 1_000 })).map((each) => resultOf(each, "fail", failure)),
-    );
+    await rig.produce(keys(8_000));
+    for (let count = 0; count < 8; count++) {
+      const leases = await rig.lease({ maxLeases: 1_000, waitMs: 30_000 });
+      await rig.report(...leases.map((each) => resultOf(each, "fail", { delayMs: HOUR_MS })));
+    }
     await rig.failOver();
     const retry = { topic: KEY.topic, partition: 0, offset: 7 };
     assert.equal((await change(rig, { retry })).retried, 1);
     assert.deepEqual(await drain(rig), [7]);
     await assert.rejects(change(rig, { retry, paused: true }), { code: "INVALID_ARGUMENT" });
     const entries = t.mock.method(rig.topics, "appendAll");
-    assert.equal((await change(rig, { retryAll: true })).retried, 999);
+    assert.equal((await change(rig, { retryAll: true })).retried, 7_999);
     assert.equal(entries.mock.callCount(), 2);
     await rig.failOver();
-    assert.equal((await drain(rig, { maxLeases: 1_000 })).length, 999);
+    assert.equal((await drain(rig, { maxLeases: 1_000 })).length, 7_999);
   }));
 
 test("one retrying letter does not keep the earlier ones from being redriven", () =>
@@ -114,9 +115,9 @@ test("one retrying letter does not keep the earlier ones from being redriven", (
     assert.equal((await rig.leaseOne()).attempt, 2);
   }));
 
-test("a redrive behind a running letter copies its letters if they are too many for lanes", () =>
+test("a large redrive behind a running letter runs in the order of its letters", () =>
   withRig(async (rig) => {
-    const count = consumerLimits.placedLettersMax + 1;
+    const count = 1_500;
     await makeLetters(rig, keys(count + 1));
     await change(rig, { redrive: at(count) });
     await rig.leaseOne();
@@ -125,7 +126,7 @@ test("a redrive behind a running letter copies its letters if they are too many 
     assert.deepEqual([rig.summary.lagRecords, rig.summary.deadRecords], [count + 1, 0]);
     assert.deepEqual(
       await drain(rig, { maxLeases: 1_000 }),
-      Array.from({ length: count }, (_, each) => `dead ${count + 1 + each}`),
+      Array.from({ length: count }, (_, each) => `dead ${each}`),
     );
   }));
 
@@ -207,12 +208,18 @@ test("an erased letter is not counted, and one that fails again loses its error 
     assert.deepEqual([lanesOf(rig), rig.summary.lagRecords, rig.summary.deadRecords], [[], 0, 2]);
   }));
 
-test("a group has a limited number of ranges, and joining them makes room", () =>
+test("only memory limits the ranges of settled letters, and joining them needs no room", () =>
   withRig(async (rig) => {
     const count = baseLimits.letterRangesMax;
-    await makeLetters(rig, keys(2 * count + 1));
+    await makeLetters(rig, keys(2 * count + 3));
     await change(rig, { discard: at(...Array.from({ length: count }, (_, each) => 2 * each)) });
-    await assert.rejects(change(rig, { discard: at(2 * count) }), { code: "RESOURCE_EXHAUSTED" });
+    await change(rig, { discard: at(2 * count) });
+    const { spans } = (await groupOf(rig)).context;
+    spans.add("", spans.max);
+    await assert.rejects(change(rig, { discard: at(2 * count + 2) }), {
+      details: { limit: "job_ids", retryable: "false" },
+    });
+    assert.equal((await change(rig, { discard: at(1) })).discarded, 1);
     assert.ok(rig.events.includes("limit.reached"));
     assert.equal(await rig.consumers.table?.redrive(KEY), count + 1);
   }));

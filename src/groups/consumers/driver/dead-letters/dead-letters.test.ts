@@ -44,10 +44,9 @@ test("the last attempt makes a dead letter, which keeps its origin through a red
       "proglog-attempts": "1",
     };
     const letters = (await rig.read(DEAD_TOPIC)).map(headersOf);
-    const generation = letters[0]?.["proglog-trail"]?.split(":")[0];
     assert.deepEqual(letters, [
-      { ...origin, "proglog-error": "no money", "proglog-trail": `${generation}:0` },
-      { ...origin, "proglog-error": "still none", "proglog-trail": `${generation}:2` },
+      { ...origin, "proglog-error": "no money" },
+      { ...origin, "proglog-error": "still none" },
     ]);
     assert.deepEqual(rig.counts, { done: 2, failed: 2, dead: 2 });
   }, 2));

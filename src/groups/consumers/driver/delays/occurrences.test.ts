@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { CONSUMER_ORDERS, encodeBatch } from "#base";
 import type { PendingMessage } from "#base";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
-import { bytes, resultOf, type Rig, withRig } from "../testing/rig.ts";
+import { die, finish } from "../testing/jobs.ts";
+import { bytes, KEY, resultOf, type Rig, withRig } from "../testing/rig.ts";
 import { encodeFloor, encodePending, keyOf } from "./stored.ts";
 
 const HOUR_MS = 3_600_000;
@@ -160,4 +161,22 @@ test("after a small step back, an occurrence that has come early is not repeated
     await dueAt(rig, HOUR_MS / 3, "often");
     await rig.consumers.settle();
     assert.equal((await rig.consumers.pending("orders", "job", CALLER))?.atMs, 2 * HOUR_MS);
+  }));
+
+test("a dead occurrence holds up its schedule only while it is redriven, even if its record is deleted", () =>
+  withRig(async (rig) => {
+    await rig.work();
+    await send(rig, [later("job", HOURLY)]);
+    await skips(rig);
+    await die(rig);
+    await rig.consumers.table?.redrive(KEY);
+    assert.equal(await skips(rig), true);
+    await rig.replica.retention.removeBefore({ topic: KEY.topic, partition: 0 }, 1);
+    await rig.failOver();
+    assert.equal(await skips(rig), true);
+    await die(rig);
+    assert.equal(await skips(rig), false);
+    await rig.consumers.table?.redrive(KEY);
+    await finish(rig, 1);
+    assert.equal(await skips(rig), false, "only the latest occurrence counts");
   }));

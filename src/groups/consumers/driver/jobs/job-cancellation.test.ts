@@ -78,22 +78,22 @@ test("waiting jobs are cancelled for one group, and a leased run and later appen
     assert.deepEqual(offsetsOf(await rig.lease({ waitMs: 20_000 })), [5]);
   }, 2));
 
-test("without a range, a job is cancelled while its lane is open, and unknown afterwards", () =>
+test("without room for a span, a job with an id is cancelled by its row", () =>
   withRig(async (rig) => {
     await rig.work();
     await send(rig, [{ record: { key: Uint8Array.of(1), value: null }, jobId: "first" }]);
     const second = { record: { key: Uint8Array.of(1), value: null }, jobId: "second" };
     await send(rig, [second]);
     const [lease = assert.fail()] = await rig.lease();
-    const { cancelledRanges } = (await rig.consumers.jobs()).groupOf(KEY)?.context ?? assert.fail();
-    cancelledRanges.add("", cancelledRanges.max);
+    const { spans } = (await rig.consumers.jobs()).groupOf(KEY)?.context ?? assert.fail();
+    spans.add("", spans.max);
     assert.equal(await cancel(rig, "waiting"), 1);
     assert.ok(await rig.consumers.rewrite());
     await rig.failOver();
     assert.equal(await statesOf(rig), "active cancelled");
     assert.equal((await send(rig, [second]))[0]?.duplicate, false);
     await rig.report(resultOf(lease));
-    assert.equal(await statesOf(rig), "unknown unknown waiting");
+    assert.equal(await statesOf(rig), "finished cancelled waiting");
     assert.deepEqual(offsetsOf(await rig.lease()), [2]);
   }));
 

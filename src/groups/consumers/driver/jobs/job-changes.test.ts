@@ -40,7 +40,7 @@ for (const order of CONSUMER_ORDERS) {
       assert.deepEqual([lagRecords, skippedRecords, deadRecords], [0, 0, 0]);
       await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 2 }] });
       await rig.failOver();
-      assert.equal(await statesOf(rig), "unknown unknown waiting waiting waiting");
+      assert.equal(await statesOf(rig), "cancelled finished waiting waiting waiting");
     }));
 }
 

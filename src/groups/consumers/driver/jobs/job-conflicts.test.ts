@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Lease } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
-import { JobRoom } from "../job-ids/job-room.ts";
+import { Claim } from "../adding/claims.ts";
 import * as limits from "../limits.ts";
 import { later, send } from "../testing/delays.ts";
 import { CALLER, statesOf } from "../testing/jobs.ts";
@@ -12,7 +12,7 @@ import type { Rig } from "../testing/rig.ts";
 
 for (const order of ["key", "partition"] as const) {
   for (const failsOver of [false, true]) {
-    test(`order ${order}: dead jobs of one lane are retried in any order (new leader: ${failsOver})`, () =>
+    test(`order ${order}: dead jobs of one lane run in the order of their retries (new leader: ${failsOver})`, () =>
       withRig(async (rig) => {
         await rig.produce(["a", "a", "a", "a", "a", "a"]);
         await rig.work({ settings: { order } });
@@ -32,8 +32,10 @@ for (const order of ["key", "partition"] as const) {
         assert.equal(await retry(3), true);
         if (failsOver) await rig.failOver();
         await rig.report(resultOf(running), resultOf(first));
-        assert.equal(await statesOf(rig), "dead finished dead waiting dead waiting");
-        for (let left = 2; left > 0; left--) await rig.report(resultOf(await next()));
+        assert.equal(await statesOf(rig), "dead waiting dead waiting dead finished");
+        await rig.report(resultOf(await next()));
+        assert.equal(await statesOf(rig), "dead finished dead waiting dead finished");
+        await rig.report(resultOf(await next()));
         assert.equal(await statesOf(rig), "dead finished dead finished dead finished");
         assert.deepEqual([await rig.lease(), rig.summary.lagRecords], [[], 0]);
       }));
@@ -62,7 +64,7 @@ test("outputs wait for room for their ids, and only the oldest is planned again"
     const leases = await rig.lease({ waitMs: 30_000 });
     await rig.report(...leases.map((lease, at) => withIds(lease, "mail", `new${at}`)));
     assert.equal(await statesOf(rig), "active active active");
-    const plans = t.mock.method(JobRoom.prototype, "check");
+    const plans = t.mock.method(Claim.prototype, "take");
     await rig.pass(limits.roomCheckMs);
     assert.equal(plans.mock.callCount(), 1);
     const mails = await rig.lease({ topic: "mail", maxLeases: 14, waitMs: 30_000 });

@@ -55,7 +55,6 @@ test("a new leader retries a dead job although later letters of another key are 
     await rig.report(resultOf(await rig.leaseOne(WAITING), "fail", { delayMs: 600_000 }));
     assert.deepEqual(await rig.lease(), []);
     await rig.failOver();
-    assert.equal((await rig.consumers.jobs()).groupOf(KEY)?.dead.behind.size, 1);
     let result: unknown;
     void retry(rig, 0).then(
       (value) => (result = value),

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CONSUMERS_TOPIC, encodeBatch } from "#base";
 import type { JobReport, WorkOutcome } from "#base";
 import * as limits from "../limits.ts";
 import { later, send } from "../testing/delays.ts";
@@ -61,29 +60,17 @@ test("a job has its attempts, its error and the time of its next attempt", () =>
     });
   }));
 
-test("deleted finished records keep their outcome, and a deleted letter costs only those up to its own", () =>
+test("jobs keep their outcomes if their records and their dead letters are deleted", () =>
   withRig(async (rig) => {
     await handle(rig, "done", "reject", "done", "reject", "done");
     await rig.replica.retention.removeBefore(JOBS, 5);
     assert.equal(await statesOf(rig), "finished dead finished dead finished");
     await rig.replica.retention.removeBefore(LETTERS, 1);
     await rig.failOver();
-    assert.equal(await statesOf(rig), "unknown unknown finished dead finished");
+    assert.equal(await statesOf(rig), "finished dead finished dead finished");
     await rig.deleteTopic(DEAD_TOPIC);
     await handle(rig, "reject");
-    assert.equal(await statesOf(rig), "unknown unknown unknown unknown finished dead");
-  }));
-
-test("the jobs below a cursor that was stored without outcomes are unknown", () =>
-  withRig(async (rig) => {
-    await handle(rig, "done");
-    // Releases up to 0.6.0 stored the same record without headers.
-    const { value } = (await rig.read(CONSUMERS_TOPIC)).at(-1) ?? assert.fail();
-    const to = { topic: CONSUMERS_TOPIC, partition: 0 };
-    await rig.topics.appendBatch(encodeBatch([{ value }], { nowMs: rig.clock.now() }), { to });
-    await rig.failOver();
-    await handle(rig, "done");
-    assert.equal(await statesOf(rig), "unknown finished");
+    assert.equal(await statesOf(rig), "finished dead finished dead finished dead");
   }));
 
 test("a wait ends with its job, its time, its signal or its leader", () =>
@@ -148,7 +135,7 @@ test("workers hear of unfinished records that were deleted, but not of erased on
     await rig.report(resultOf(leases[0] ?? assert.fail(), "release", { delayMs: 3_600_000 }));
     await rig.replica.retention.removeBefore(JOBS, 2);
     assert.equal((await rig.work({ maxLeases: 1 })).waits?.[0]?.reason, "records-deleted");
-    assert.equal(await statesOf(rig), "unknown unknown");
+    assert.equal(await statesOf(rig), "unknown cancelled");
   }));
 
 test("a job that a repeated lease omits is unknown at the next leader too", () =>
@@ -163,7 +150,7 @@ test("a job that a repeated lease omits is unknown at the next leader too", () =
     assert.equal(await statesOf(rig), "unknown finished finished");
   }));
 
-test("only a reset that moves the group makes outcomes unknown", () =>
+test("a reset keeps the outcomes before it, and a job without a row that it skips is unknown", () =>
   withRig(async (rig) => {
     const resetTo = (offset: number) =>
       rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset }] });
@@ -172,7 +159,7 @@ test("only a reset that moves the group makes outcomes unknown", () =>
     await resetTo(2);
     assert.equal(await statesOf(rig), "finished dead waiting");
     await resetTo(3);
-    assert.equal(await statesOf(rig), "unknown unknown unknown");
+    assert.equal(await statesOf(rig), "finished dead unknown");
   }));
 
 test("a delayed job is followed to its record, or to its cancellation", () =>

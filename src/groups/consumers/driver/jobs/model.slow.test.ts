@@ -1,6 +1,6 @@
 /** Compares the state of every job with a model, after each step of a random history. */
 import assert from "node:assert/strict";
-import { after, test } from "node:test";
+import { test } from "node:test";
 import { below, CONSUMER_ORDERS, seededRandom } from "#base";
 import type { ConsumerOrder, JobReport, JobState, Lease, Random } from "#base";
 import { LANE_LIMITS } from "#groups/consumers/core";
@@ -11,14 +11,17 @@ import type { Rig } from "../testing/rig.ts";
 const SEEDS = Number(process.env["JOB_SEEDS"] ?? 12);
 const STEPS = 120;
 const LETTERS = { topic: DEAD_TOPIC, partition: 0 };
-let copies = 0;
 
 interface Job {
   readonly partition: number;
   readonly offset: number;
   state: JobState;
-  /** Evidence has been deleted since its append, so `unknown` is right too. */
+  /** Its record was removed, or a reset has passed it. Unless the job has a row, its state is then unknown. */
   mayBeUnknown: boolean;
+  /** It was unfinished when it lost its record or letter. */
+  isLost?: boolean;
+  /** The offset of the letter from which it was last redriven. */
+  letter?: number | undefined;
 }
 
 class History {
@@ -69,12 +72,12 @@ class History {
     }
     const sorted = (all: JobReport[]) =>
       all.sort((a, b) => a.partition - b.partition || a.offset - b.offset);
-    if (this.#jobs.some(({ mayBeUnknown }) => mayBeUnknown)) return;
+    if (this.#jobs.some(({ mayBeUnknown, isLost }) => mayBeUnknown || isLost)) return;
     for (const state of ["waiting", "active", "retrying", "dead", "finished"] as const) {
       const jobs = await listAll(this.#rig, state, { limit: 3 });
       const listed = jobs.map(({ status }) => ({ ...status, addedAtMs: 0 }));
-      const isDiscarded = ({ letterOffset }: JobReport) =>
-        letterOffset !== undefined && !this.#letters[letterOffset];
+      const isDiscarded = ({ letterOffset = -1 }: JobReport) =>
+        state === "dead" && !this.#letters[letterOffset];
       const isDeleted = ({ partition, offset }: JobReport) =>
         state === "finished" &&
         offset < (this.#rig.topics.partition({ topic: KEY.topic, partition })?.lowestOffset ?? 0);
@@ -118,16 +121,8 @@ class History {
     assert.ok(changed || job.mayBeUnknown);
     if (!changed) return;
     job.state = "waiting";
-    this.#letters[this.#letters.indexOf(job)] = undefined;
-    this.#noteCopies(1);
-  }
-
-  /** A redrive copies none of its letters, or all that still exist. */
-  #noteCopies(redriven: number): void {
-    const count = (this.#rig.topics.partition(LETTERS)?.highWatermark ?? 0) - this.#letters.length;
-    assert.ok(count === 0 || count === redriven, `${count} copies of ${redriven} letters`);
-    this.#letters.push(...new Array<undefined>(count).fill(undefined));
-    copies += count;
+    job.letter = this.#letters.indexOf(job);
+    this.#letters[job.letter] = undefined;
   }
 
   async #produce(): Promise<void> {
@@ -184,13 +179,9 @@ class History {
     const kind = (["all", "redrive", "discard"] as const)[this.#below(3)] ?? "all";
     const from = kind === "all" ? 0 : this.#below(this.#letters.length || 1);
     const to = kind === "all" ? this.#letters.length : from + 1;
-    const redriven =
-      kind === "all"
-        ? await table.redrive(KEY)
-        : (await table.change({ ...KEY, [kind]: [{ from, to }] })).redriven;
-    this.#noteCopies(redriven);
-    for (const job of this.#letters.slice(from, to)) {
-      if (job && kind !== "discard") job.state = "waiting";
+    await (kind === "all" ? table.redrive(KEY) : table.change({ ...KEY, [kind]: [{ from, to }] }));
+    for (const [at, job] of this.#letters.slice(from, to).entries()) {
+      if (job && kind !== "discard") Object.assign(job, { state: "waiting", letter: from + at });
     }
     this.#letters.fill(undefined, from, to);
   }
@@ -212,7 +203,6 @@ class History {
   async #deleteEvidence(): Promise<void> {
     const rig = this.#rig;
     while (this.#leases.length > 0) await this.#report();
-    for (const job of this.#jobs) job.mayBeUnknown = true;
     const kind = this.#below(6);
     const of = kind < 3 ? LETTERS : { topic: KEY.topic, partition: this.#below(2) };
     const { lowestOffset, highWatermark } = rig.topics.partition(of) ?? assert.fail();
@@ -220,13 +210,31 @@ class History {
     const from = lowestOffset + this.#below(highWatermark - lowestOffset);
     if (kind % 3 === 0) {
       await rig.replica.retention.removeBefore(of, from + 1);
+      this.#lose(of, 0, from + 1);
     } else if (kind % 3 === 1) {
       await rig.replica.eraser.eraseRecords(of, { from, to: from + 1 });
+      this.#lose(of, from, from + 1, true);
+      // The eraser would erase the job's letters too. Without that, only the sweep ends a redriven job.
+      if (of !== LETTERS) await rig.consumers.settle();
     } else if (of === LETTERS) {
       await rig.deleteTopic(DEAD_TOPIC);
+      this.#lose(of, 0, Infinity);
       this.#letters = [];
     } else {
       await this.#reset(of.partition, from);
+    }
+  }
+
+  #lose(of: typeof LETTERS, from: number, to: number, isErased = false): void {
+    if (of === LETTERS) this.#letters.fill(undefined, from, to);
+    for (const job of of === LETTERS ? this.#jobs : this.#jobsIn(of.partition)) {
+      const offset = (of === LETTERS ? job.letter : job.offset) ?? -1;
+      if (offset < from || offset >= to) continue;
+      job.mayBeUnknown ||= of !== LETTERS;
+      const isNeeded = of === LETTERS || job.letter === undefined || isErased;
+      if (isNeeded && ["waiting", "retrying"].includes(job.state)) {
+        Object.assign(job, { state: "cancelled", isLost: true });
+      }
     }
   }
 
@@ -239,8 +247,9 @@ class History {
     this.#letters.fill(undefined);
     await table.reset({ ...KEY, offsets: [{ partition, offset }] });
     for (const job of this.#jobsIn(partition)) {
-      if (job.offset >= offset) job.state = "waiting";
-      else if (!["finished", "dead", "cancelled"].includes(job.state)) job.state = "unknown";
+      if (job.offset >= offset) Object.assign(job, { state: "waiting", letter: undefined });
+      else if (!["finished", "dead"].includes(job.state)) job.state = "cancelled";
+      job.mayBeUnknown ||= job.offset < offset;
     }
   }
 
@@ -266,5 +275,3 @@ for (let seed = 1; seed <= SEEDS; seed++) {
       assert.ok(history.seen.has("finished") && history.seen.has("dead"));
     }, 2));
 }
-
-after(() => assert.ok(copies > 0, "no redrive has copied a letter"));

@@ -1,7 +1,18 @@
 /** Calls about the jobs of a rig's group, by a client with all permissions. */
-import type { JobState, ListedJob, ScheduleChange, ScheduleResult } from "#base";
+import assert from "node:assert/strict";
+import type {
+  JobPosition,
+  JobReport,
+  JobState,
+  ListedJob,
+  ScheduleChange,
+  ScheduleResult,
+} from "#base";
+import type { Group } from "#groups/consumers/core";
 import type { JobChanger } from "../jobs/job-changes.ts";
 import type { JobQuery } from "../jobs/job-list.ts";
+import * as limits from "../limits.ts";
+import type { ConsumersOptions } from "../options.ts";
 import { later, send } from "./delays.ts";
 import { KEY, resultOf } from "./rig.ts";
 import type { Rig } from "./rig.ts";
@@ -11,6 +22,43 @@ export const CALLER: JobChanger = {
   mayReadLetters: () => true,
   rejection: () => undefined,
 };
+
+/** With room for 16 rows, one topic's share is 14. */
+export function withRoomFor(jobIdsMax: number): Partial<ConsumersOptions> {
+  return { delayLimits: { ...limits.delays, jobIdsMax } };
+}
+
+export async function groupOf(rig: Rig, group: string = KEY.group): Promise<Group> {
+  return (await rig.consumers.jobs()).groupOf({ ...KEY, group }) ?? assert.fail("the group exists");
+}
+
+export async function reportOf(
+  rig: Rig,
+  job: JobPosition,
+  group: string = KEY.group,
+): Promise<JobReport> {
+  return (await rig.consumers.jobs()).stateOf({ ...KEY, group }, job, CALLER);
+}
+
+/** The errors of the group's first lanes and held jobs. */
+export async function errorsOf(rig: Rig, countMax = 10): Promise<string[]> {
+  const table = await rig.consumers.loaded();
+  const { lanes = [] } = table.describe(KEY, countMax) ?? {};
+  return table.errorsAt(
+    KEY,
+    lanes.map(({ partition, offset }) => ({ topic: KEY.topic, partition, offset })),
+    "",
+  );
+}
+
+export async function statesOfIds(rig: Rig, ...ids: string[]): Promise<string> {
+  const reports = await Promise.all(ids.map((jobId) => reportOf(rig, { jobId })));
+  return reports.map(({ state }) => state).join(" ");
+}
+
+export async function retry(rig: Rig, job: JobPosition): Promise<boolean> {
+  return (await rig.consumers.jobs()).retry(KEY, job, CALLER);
+}
 
 export async function cancelAll(rig: Rig, ...offsets: number[]): Promise<boolean[]> {
   const jobs = await rig.consumers.jobs();
@@ -48,6 +96,25 @@ export async function addJob(
 ): Promise<ScheduleResult> {
   const [result] = await send(rig, [later("job", { jobId, ...fields })]);
   return result as ScheduleResult;
+}
+
+/** Adds the jobs with the ids `<prefix>0`, `<prefix>1` and so on. */
+export function addJobs(
+  rig: Rig,
+  prefix: string,
+  length: number,
+  fields: ScheduleChange = {},
+): Promise<ScheduleResult[]> {
+  return send(
+    rig,
+    Array.from({ length }, (_, at) => later("job", { jobId: `${prefix}${at}`, ...fields })),
+  );
+}
+
+/** Finishes up to `count` of the group's next jobs. */
+export async function finish(rig: Rig, count = 100, group: string = KEY.group): Promise<void> {
+  const leases = await rig.lease({ group, maxLeases: count, waitMs: 30_000 });
+  await rig.work({ group, results: leases.map((lease) => resultOf(lease)) });
 }
 
 /** The offset of the job that holds the id. If there is none, this adds a job with that id. */

@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CONSUMERS_TOPIC, ProglogError } from "#base";
+import * as limits from "./limits.ts";
+import { addJob, statesOfIds } from "./testing/jobs.ts";
+import { KEY, offsetsOf, withRig } from "./testing/rig.ts";
+import type { Rig } from "./testing/rig.ts";
+
+const TOO_OLD = new ProglogError("UNAVAILABLE", "a member is too old");
+
+async function belowLevel(rig: Rig) {
+  const level = {
+    mayRise: false,
+    hasRisen: false,
+    raises: 0,
+    isReached: (): boolean => level.hasRisen,
+    raise: (): Promise<void> => {
+      level.raises += 1;
+      level.hasRisen = level.mayRise;
+      return level.hasRisen ? Promise.resolve() : Promise.reject(TOO_OLD);
+    },
+  };
+  await rig.failOver({ level });
+  return level;
+}
+
+test("a log without jobs does not raise its level", () =>
+  withRig(async (rig) => {
+    const level = await belowLevel(rig);
+    await rig.produce(["a"]);
+    rig.clock.advance(10 * limits.consumerSweepMs);
+    rig.consumers.followClock();
+    await rig.consumers.settle();
+    await rig.consumers.rewrite();
+    await rig.until(() => rig.consumers.activity([])?.isBusy === false);
+    assert.deepEqual([level.raises, rig.topics.named(CONSUMERS_TOPIC)], [0, undefined]);
+  }));
+
+test("while the level cannot rise, calls are rejected and no record is written", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    const level = await belowLevel(rig);
+    const appends = t.mock.method(rig.topics, "appendAll");
+    for (const call of [
+      () => rig.lease(),
+      () => addJob(rig, "a"),
+      () => addJob(rig, "b", { delayMs: 5 }),
+    ]) {
+      await assert.rejects(call(), { code: "UNAVAILABLE", message: /too old/ });
+      rig.clock.advance(limits.levelRetryMs);
+    }
+    assert.deepEqual([appends.mock.callCount(), rig.topics.named(CONSUMERS_TOPIC)], [0, undefined]);
+    level.mayRise = true;
+    assert.deepEqual(offsetsOf(await rig.lease()), [0]);
+    assert.equal((await addJob(rig, "a")).duplicate, false);
+  }));
+
+test("a leader with stored jobs serves lookups, and keeps asking for the level", (t) =>
+  withRig(async (rig) => {
+    await addJob(rig, "a");
+    await rig.work();
+    const appends = t.mock.method(rig.topics, "appendAll");
+    const level = await belowLevel(rig);
+    await rig.until(() => level.raises > 2, limits.levelRetryMs);
+    const pause = (await rig.consumers.loaded()).change({ ...KEY, paused: true });
+    rig.clock.advance(limits.levelRetryMs);
+    await assert.rejects(pause, /too old/);
+    assert.deepEqual(
+      [await statesOfIds(rig, "a"), await rig.consumers.rewrite()],
+      ["waiting", false],
+    );
+    assert.equal(appends.mock.callCount(), 0);
+    level.mayRise = true;
+    await rig.until(() => level.hasRisen, limits.levelRetryMs);
+    assert.deepEqual(offsetsOf(await rig.lease()), [0]);
+  }));
