@@ -74,7 +74,7 @@ export function settleLetters(
   if (both.some(({ from, to }) => settled.skip(from) < to)) {
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
-  const isNew = ({ from, to }: GroupRange): boolean => !settled.has(from - 1) && !settled.has(to);
+  const isNew = ({ from, to }: GroupRange): boolean => settled.next(from - 1) > to;
   const more = [...redrive, ...discard].filter(isNew).length;
   if (more > 0 && !makeRoomForSpans(group, more)) throw spansFull(group);
   const countIn = (ranges: Ranges): number =>
