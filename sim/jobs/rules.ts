@@ -5,7 +5,7 @@ import type {
   JobReport,
   ScheduleResult,
 } from "../../src/base/index.ts";
-import { isDelayReceipt } from "../../src/groups/consumers/driver/adding/tickets.ts";
+import { isDelayReceipt } from "../../src/groups/consumers/driver/index.ts";
 import {
   hasEnded,
   holdersOf,

@@ -2,7 +2,7 @@ import { ProglogError } from "#base";
 import type { WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
 import type { Group, Leased, Offered, Poll, Verdict } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
-import type { OutputTopics } from "./delays/delays.ts";
+import type { OutputTopics } from "./delays/delayed-topic.ts";
 import type { InvalidOutputs } from "./output-validation.ts";
 
 /** The call of a worker, from its arrival to its response. */

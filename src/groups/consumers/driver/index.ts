@@ -19,6 +19,7 @@
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.
  */
 export type { Activity } from "./test-server/activity.ts";
+export { isDelayReceipt } from "./adding/tickets.ts";
 export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letters/dead-letter.ts";
 export { decodeRelease, decodeTerms, keyOfPending } from "./delays/stored.ts";

@@ -248,3 +248,6 @@ export class DelayedTopic {
     return keys;
   }
 }
+
+/** Maps each destination topic of a call's delayed outputs to its `DelayedTopic`, or to the error from opening it. */
+export type OutputTopics = Map<string, DelayedTopic | ProglogError | undefined>;

@@ -188,23 +188,6 @@ export function decodeFloor(cursor: RecordCursor): Due {
   return { atMs: atMs ?? Infinity, offset };
 }
 
-/** Upper bounds for the job rows that have been removed. A newer job without a row has never had one. */
-export interface Forgotten {
-  /** When a job with a call token was added. */
-  createdMs: number;
-  /** The entry that released a delayed job. */
-  index: number;
-}
-
-export function encodeForgotten({ createdMs, index }: Forgotten): RecordInput {
-  return { key: FLOOR_KEY, value: encodeJson([createdMs, index]) };
-}
-
-export function decodeForgotten(cursor: RecordCursor): Forgotten {
-  const [createdMs, index] = decodeJson(cursor.value()) as [number, number];
-  return { createdMs, index };
-}
-
 function encodeJson(value: unknown): Uint8Array {
   return Buffer.from(JSON.stringify(value));
 }
