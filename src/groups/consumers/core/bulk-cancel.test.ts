@@ -4,16 +4,15 @@ import { CONSUMER_ORDERS, seededRandom } from "#base";
 import type { ConsumerOrder } from "#base";
 import { BulkCancel } from "./bulk-cancel.ts";
 import type { CancelStop } from "./bulk-cancel.ts";
-import { makeRoomToCancel, withoutCancelled } from "./cancel.ts";
 import { Offer } from "./choose-leases.ts";
 import type { Offered } from "./choose-leases.ts";
+import { rewrite } from "./entries.ts";
 import { countJobs } from "./job-states.ts";
 import type { JobFacts } from "./job-states.ts";
-import { hasFinished, lowestOf } from "./lanes.ts";
+import { lowestOf } from "./lanes.ts";
 import { groupLanesMax, laneOffsetsMax } from "./limits.ts";
 import { NO_KEY } from "./records.ts";
 import { applyResult } from "./results.ts";
-import type { Source } from "./state.ts";
 import { Fixture, POLL } from "./testing/fixture.ts";
 
 const HOUR_MS = 3_600_000;
@@ -23,30 +22,16 @@ class Queue extends Fixture {
   /** Whether other groups have used up the ranges. */
   hasNoRanges = false;
 
-  readonly visible = (source: Source) => withoutCancelled(this.records, source);
   readonly facts: JobFacts = {
     handledTo: () => 0,
-    countRecords: (_, ranges) =>
-      ranges
-        .flatMap(({ from, to }) => Array.from({ length: to - from }, (__, at) => from + at))
-        .filter((offset) => this.records.exists(offset)).length,
+    countRecords: ({ cancelled }, from, to) =>
+      Array.from({ length: to - from }, (_, at) => from + at).filter(
+        (offset) => this.records.exists(offset) && !cancelled.has(offset),
+      ).length,
   };
 
-  get source(): Source {
-    return this.group.partitions[0] ?? assert.fail();
-  }
-
   get counts() {
-    const counts = { waiting: 0, delayed: 0, active: 0, retrying: 0 };
-    countJobs(this.source, this.records.end, this.facts, counts);
-    return counts;
-  }
-
-  /** The fixture does not store the outcomes. */
-  override failOver(): void {
-    const { outcomes } = this.source;
-    super.failOver();
-    this.source.outcomes = outcomes;
+    return countJobs(this.group, () => this.records.end, this.facts);
   }
 
   take(maxLeases: number, runRecords = 1): Offered[] {
@@ -84,13 +69,11 @@ class Queue extends Fixture {
   }
 
   step(task: BulkCancel, steps = 32_768): CancelStop {
-    const { cancelledRanges } = this.core.context;
-    const taken = this.hasNoRanges ? cancelledRanges.max : 0;
-    cancelledRanges.add("", taken);
-    const allGroups = () => this.core.all();
-    const recordsOf = this.visible;
-    const stop = task.step({ ...this.facts, steps, allGroups, recordsOf });
-    cancelledRanges.add("", -taken);
+    const { spans } = this.core.context;
+    const taken = this.hasNoRanges ? spans.max : 0;
+    spans.add("", taken);
+    const stop = task.step({ ...this.facts, steps, recordsOf: this.visible });
+    spans.add("", -taken);
     assert.ok(this.commit().record.length < 2 ** 20, "an entry fits into a record");
     return stop;
   }
@@ -144,8 +127,7 @@ function runModel(order: ConsumerOrder, seed: number): number {
       if (outcome !== "done") for (const each of left.splice(0)) states[each] = "waiting";
       if (left.length === 0) leases.splice(at, 1);
     } else if (choice === 9) {
-      queue.commit();
-      queue.failOver();
+      queue.handOver();
     } else if (choice === 10) {
       const state = (["waiting", "waiting", "retrying", "delayed"] as const)[below(4)] ?? "waiting";
       queue.hasNoRanges = seed % 2 === 0 && below(2) === 0;
@@ -159,10 +141,10 @@ function runModel(order: ConsumerOrder, seed: number): number {
     const expected = Object.keys(queue.counts).map((state) => [state, countOf(state)]);
     assert.deepEqual(queue.counts, Object.fromEntries(expected), `seed ${seed}, turn ${turn}`);
     for (const [from, state] of states.entries()) {
-      const hasEnded = hasFinished(source, { from, to: from + 1 }, records.keys[from] ?? NO_KEY);
+      const hasEnded = ["finished", "cancelled", "unknown"].includes(queue.stateAt(from));
       assert.equal(hasEnded, ["finished", "gone"].includes(state), `seed ${seed}, offset ${from}`);
-      const isListed = source.cancelled?.has(from) === true;
-      const isUnknown = seed % 2 === 0 && from < source.outcomes.unknownBelow;
+      const isListed = source.cancelled.has(from);
+      const isUnknown = seed % 2 === 0 && source.forgotten.has(from);
       assert.ok(state === "gone" ? isListed || isUnknown : !isListed, `seed ${seed}, at ${from}`);
     }
   }
@@ -190,8 +172,8 @@ test("interleaved keys share one range, even if most of their offsets are not in
   assert.equal(queue.takeAll().length, 3);
   assert.equal(queue.source.behind.size, 3);
   assert.equal(queue.cancelAll("waiting"), queue.records.end - 3);
-  assert.deepEqual(queue.source.cancelled?.ranges, [{ from: 3, to: queue.records.end }]);
-  assert.deepEqual([queue.source.behind.size, queue.source.outcomes.unknownBelow], [0, 0]);
+  assert.deepEqual(queue.source.cancelled.within(), [{ from: 3, to: queue.records.end }]);
+  assert.deepEqual([queue.source.behind.size, queue.source.forgotten.end], [0, 0]);
 });
 
 test("records that are appended between two steps are left alone", () => {
@@ -217,7 +199,7 @@ test("a lane closes although some of its records were erased, and deleted ones h
   queue.end(lease, 0, "done");
   queue.records.keys[2] = undefined;
   assert.equal(queue.cancelAll("waiting"), 2);
-  assert.deepEqual([lowestOf(queue.source), queue.source.outcomes.unknownBelow], [4, 3]);
+  assert.deepEqual([lowestOf(queue.source), queue.source.forgotten.end], [4, 3]);
   queue.records.keys.push(1, 1, 1);
   queue.records.lowest = 6;
   assert.equal(queue.cancelAll("waiting"), 1);
@@ -236,7 +218,6 @@ test("beyond the limit on ranges, jobs behind retrying ones never run", () => {
   while (queue.step(task) !== "done");
   queue.hasNoRanges = false;
   assert.equal(task.count, keys);
-  makeRoomToCancel(queue.source, 3 * keys, []);
   queue.records.keys.push(keys - 1);
   queue.takeAll();
   queue.failOver();
@@ -252,9 +233,9 @@ test("a group has a range for the job behind each of its lanes, so no outcome be
   for (const lease of queue.takeAll()) queue.end(lease, lease.from, "fail");
   assert.equal(queue.cancelAll("waiting"), groupLanesMax);
   queue.lowest = queue.log.length;
-  for (const _ of queue.core.rewrite()) assert.ok(queue.commit().record.length < 2 ** 20);
+  for (const _ of rewrite(queue.core.context)) assert.ok(queue.commit().record.length < 2 ** 20);
   queue.commit();
   queue.failOver();
-  const { cancelled, outcomes } = queue.source;
-  assert.deepEqual([cancelled?.ranges.length, outcomes.unknownBelow], [groupLanesMax, 0]);
+  const { cancelled, forgotten } = queue.source;
+  assert.deepEqual([cancelled.rangeCount, forgotten.end], [groupLanesMax, 0]);
 });

@@ -4,11 +4,14 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Offered } from "./choose-leases.ts";
 import { applyResult } from "./results.ts";
+import { TIME_MS } from "./table/rows.ts";
 import { Fixture, POLL } from "./testing/fixture.ts";
 
 const fronts = (offered: readonly Offered[]): number[] => offered.map(({ from }) => from);
 const only = (offered: readonly Offered[]): Offered =>
   offered.length === 1 ? (offered[0] as Offered) : assert.fail(`${offered.length} leases`);
+const delaysOf = ({ source, group, nowMs }: Fixture): number[] =>
+  source.held.values().map((row) => group.rows.get(row, TIME_MS) - nowMs);
 
 test("a lane with more records than it remembers gets all of them in order", () => {
   const fixture = new Fixture("key");
@@ -36,8 +39,7 @@ test("the backoff doubles up to its limit, with jitter, and the last attempt doo
   fixture.records.keys = new Array<number>(50).fill(1);
   for (const expectedMs of [100, 200]) {
     for (const lease of fixture.lease({ maxLeases: 50 })) fixture.report(lease, "fail");
-    const lanes = [...(fixture.group.partitions[0]?.lanes.values() ?? [])];
-    const ratios = lanes.map(({ notBeforeMs }) => (notBeforeMs - fixture.nowMs) / expectedMs);
+    const ratios = delaysOf(fixture).map((ms) => ms / expectedMs);
     assert.ok(ratios.every((ratio) => ratio >= 0.8 && ratio <= 1.2) && new Set(ratios).size > 10);
     fixture.pass(1.2 * expectedMs);
   }
@@ -52,8 +54,7 @@ test("jitter spreads the retries below delayMsMax", () => {
   for (const { token, from } of fixture.lease({ maxLeases: 50 })) {
     applyResult(fixture.group, { lease: token, offset: from, outcome: "fail" }, policy);
   }
-  const lanes = [...(fixture.group.partitions[0]?.lanes.values() ?? [])];
-  const delays = lanes.map(({ notBeforeMs }) => notBeforeMs - fixture.nowMs);
+  const delays = delaysOf(fixture);
   assert.ok(delays.every((ms) => ms >= 800 && ms <= 1_000) && new Set(delays).size > 35);
 });
 
@@ -137,18 +138,20 @@ test("with endless attempts, expiries make no dead letter", () => {
   const fixture = new Fixture("key");
   fixture.records.keys = [1];
   for (let attempt = 1; attempt <= 6; attempt++) {
-    assert.equal(only(fixture.lease({ isEndless: true })).attempt, attempt);
+    // The first poll may only give the suspect job its lane, which wakes the group for another.
+    const leases = [1, 2].flatMap(() => fixture.lease({ isEndless: true }));
+    assert.equal(only(leases).attempt, attempt);
     fixture.pass(1_000);
     fixture.pass(baseLimits.backoffMsMax);
   }
 });
 
-test("dead letters follow the records of their key from before the redrive, and alternate with later ones", () => {
+test("dead letters follow the records of their key from before the redrive, and precede later ones", () => {
   const fixture = new Fixture("key");
   fixture.records.keys = [7, 7];
   fixture.letters.keys = [7, 7];
   let lease = only(fixture.lease());
-  assert.equal(fixture.core.redrive(fixture.group, 9, 0, 2), 2);
+  fixture.redrive(0, 2);
   assert.deepEqual(fixture.lease(), []);
   fixture.records.keys.push(7, 7);
   const partitions = [lease.source.partition];
@@ -157,7 +160,7 @@ test("dead letters follow the records of their key from before the redrive, and 
     lease = only(fixture.lease());
     partitions.push(lease.source.partition);
   }
-  assert.deepEqual(partitions, [0, 0, -1, 0, -1, 0]);
+  assert.deepEqual(partitions, [0, 0, -1, -1, 0, 0]);
 });
 
 test("partitions are served round robin", () => {
@@ -229,7 +232,7 @@ test("the record after a compacted one does not inherit its failures", () => {
 for (const hasPriorities of [false, true]) {
   const withDueRetries = (keys: number[]): Fixture => {
     const fixture = new Fixture("key", hasPriorities ? 3 : 1);
-    if (hasPriorities) fixture.origins = [];
+    fixture.hasPriorities = hasPriorities;
     fixture.records.keys = keys;
     for (const lease of fixture.lease({ maxLeases: 3 })) postpone(fixture, lease);
     return fixture;

@@ -1,21 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ConsumerOrder, priorityOfPartition, ProglogError } from "#base";
-import { Dispatcher } from "./dispatcher.ts";
 import type { Offered } from "./choose-leases.ts";
 import { hasPrioritizedLanes } from "./priorities.ts";
 import { NO_KEY } from "./records.ts";
-import { type Group, LANE_LIMITS } from "./state.ts";
+import { forgetLetters } from "./redrive.ts";
+import { LANE_LIMITS } from "./state.ts";
 import { type ArrayRecords, Fixture, POLL } from "./testing/fixture.ts";
 
 class Queue extends Fixture {
   readonly normal = this.partitions[0] as ArrayRecords;
   readonly high = this.partitions[1] as ArrayRecords;
   readonly low = this.partitions[2] as ArrayRecords;
-  override origins: number[] = [];
+  override hasPriorities = true;
 
   constructor(order: ConsumerOrder = "key") {
     super(order, 3);
+  }
+
+  /** Redrives new dead letters. Each has a key, and the partition that it came from. */
+  redriveNew(keys: (number | undefined)[], partitions: number[]): void {
+    this.letters.keys = keys;
+    this.origins.splice(0, Infinity, ...partitions.map((partition) => ({ partition })));
+    this.redrive(0, keys.length);
   }
 
   /** Leases and finishes one lease at a time. */
@@ -46,14 +53,22 @@ for (const order of ["key", "partition", "none"] as const) {
     queue.low.keys = keyless(1_000_000);
     for (const lease of queue.lease({ maxLeases: 1 })) queue.report(lease, "fail");
     queue.pass(500);
-    assert.ok(queue.group.retries.first);
+    assert.equal(queue.group.dueSources.size, 1);
     queue.normal.keys = [1];
     queue.high.keys = [2, 3];
     assert.deepEqual(queue.drain(3), ["high 0", "high 1", "normal 0"]);
-    assert.ok(hasPrioritizedLanes(queue.group));
     assert.deepEqual(queue.drain(2), ["low 0", "low 1"]);
   });
 }
+
+test("a lane that waits in the queue of its priority counts as work", () => {
+  const queue = new Queue();
+  queue.low.keys = [1];
+  queue.report(queue.lease()[0] as Offered, "release");
+  queue.high.keys = [2];
+  assert.deepEqual(queue.drain(1), ["high 0"]);
+  assert.ok(hasPrioritizedLanes(queue.group));
+});
 
 for (const order of ["key", "partition"] as const) {
   test(`order ${order}: a key runs at one priority at a time, also after an election`, () => {
@@ -90,12 +105,11 @@ test("an urgent record that waits for its key or for a retry does not hold up th
   assert.deepEqual(named(queue.lease()), ["low 1", "low 2"]);
 });
 
-test("each priority has a bounded reserve when retries fill the lane table", () => {
+test("each priority has a bounded reserve when jobs behind retries fill the lane table", () => {
   const queue = new Queue();
-  queue.core = new Dispatcher({ ...LANE_LIMITS, groupLanesMax: 200 });
-  queue.begin();
-  Array.from(queue.core.restore(queue.stored()));
-  queue.low.keys = keyless(300);
+  queue.laneLimits = { ...LANE_LIMITS, groupLanesMax: 200 };
+  queue.failOver();
+  queue.low.keys = Array.from({ length: 600 }, (_, offset) => offset >> 1);
   for (const lease of queue.lease({ maxLeases: 300 })) queue.report(lease, "fail");
   assert.equal(queue.group.laneCount, 200);
   for (const records of [queue.normal, queue.high]) {
@@ -149,9 +163,7 @@ test("redriven letters keep their priority, and follow only its earlier records"
   const queue = new Queue();
   queue.low.keys = [2, 4];
   queue.normal.keys = [3, 3];
-  queue.letters.keys = [1, 2, 3, undefined];
-  queue.origins = [2, 1, 0];
-  queue.core.redrive(queue.group, 9, 0, 4);
+  queue.redriveNew([1, 2, 3, undefined], [2, 1, 0]);
   assert.deepEqual(queue.drain(1), ["letter 1"]);
   queue.normal.keys.push(3);
   assert.deepEqual(queue.drain(), [
@@ -163,7 +175,7 @@ test("redriven letters keep their priority, and follow only its earlier records"
     "low 1",
     "letter 0",
   ]);
-  assert.equal(queue.group.dead.cursor, 4);
+  assert.equal(queue.group.wanted.rangeCount, 0);
   assert.ok(!hasPrioritizedLanes(queue.group));
 });
 
@@ -171,54 +183,27 @@ test("a redriven letter waits for the retry of an earlier record with its key an
   const queue = new Queue();
   queue.normal.keys = [1];
   queue.report(queue.lease()[0] as Offered, "fail");
-  queue.letters.keys = [1];
-  queue.core.redrive(queue.group, 9, 0, 1);
+  queue.redriveNew([1], [0]);
   assert.deepEqual(queue.drain(), []);
   queue.pass(500);
   assert.deepEqual(queue.drain(), ["normal 0", "letter 0"]);
 });
 
-test("the priorities of a new dead-letter topic are read from its start", () => {
+test("the letters of a new dead-letter topic have their own priorities", () => {
   const queue = new Queue();
-  queue.letters.keys = [1, 2];
-  queue.origins = [2, 2];
-  queue.core.redrive(queue.group, 9, 0, 2);
+  queue.redriveNew([1, 2], [2, 2]);
   assert.deepEqual(queue.drain(), ["letter 0", "letter 1"]);
-  queue.core.forgetRedrive(queue.group);
+  forgetLetters(queue.group);
   queue.normal.keys = [3];
-  queue.origins = [1, 2];
-  queue.core.redrive(queue.group, 10, 0, 2);
+  queue.redriveNew([1, 2], [1, 2]);
   assert.deepEqual(queue.drain(), ["letter 0", "normal 0", "letter 1"]);
 });
 
-test("the urgent letters of an earlier redrive open no lanes for the letters of a new one", () => {
+test("less urgent letters get no lanes, and are not read again, while other jobs wait", (t) => {
   const queue = new Queue();
-  queue.letters.keys = [1, 2];
-  queue.origins = [1, 1];
-  queue.core.redrive(queue.group, 9, 0, 2);
-  assert.deepEqual(queue.drain(), ["letter 0", "letter 1"]);
-  queue.core.forgetRedrive(queue.group);
-  queue.high.keys = [3];
-  queue.origins = [2, 2];
-  queue.core.redrive(queue.group, 10, 0, 2);
-  assert.deepEqual([queue.drain(1), queue.group.dead.cursor], [["high 0"], 0]);
-  queue.normal.keys = [4];
-  assert.deepEqual([queue.drain(1), queue.group.dead.cursor], [["normal 0"], 0]);
-});
-
-test("the priorities of letters are read once, and again after a reset or another choice", (t) => {
-  const queue = new Queue();
-  queue.normal.keys = keyless(9);
-  queue.letters.keys = [1, 2];
-  queue.origins = [2, 2];
-  queue.core.redrive(queue.group, 9, 0, 2);
+  queue.normal.keys = keyless(2);
+  queue.redriveNew([1, 2], [2, 2]);
   const { mock } = t.mock.method(queue.letters, "recordAt");
-  const readsAfter = (change: Partial<Group>): number => {
-    Object.assign(queue.group, change);
-    mock.resetCalls();
-    assert.match(queue.drain(1).join(), /normal/);
-    return mock.callCount();
-  };
-  const choice = { redriven: [{ from: 0, to: 2 }], settled: [] };
-  assert.deepEqual([{}, {}, { epoch: 78 }, { choice }, {}].map(readsAfter), [2, 0, 2, 2, 0]);
+  assert.deepEqual(queue.drain(2), ["normal 0", "normal 1"]);
+  assert.deepEqual([mock.callCount(), queue.group.dead.lanes.size], [0, 0]);
 });

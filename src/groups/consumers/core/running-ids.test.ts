@@ -45,7 +45,7 @@ for (const order of ["key", "partition", "none"] as const) {
   test(`order ${order}: partitions and redriven letters share an id, also after elections`, () => {
     const fixture = new Fixture(order, 2);
     for (const records of [...fixture.partitions, fixture.letters]) add(records, "aa");
-    fixture.core.redrive(fixture.group, 9, 0, 2);
+    fixture.redrive(0, 2);
     for (let left = 6; left > 0; left--) {
       const [lease, ...others] = fixture.lease();
       if (left % 2 === 0) fixture.failOver();
@@ -110,7 +110,7 @@ test("the turn passes on if the next job is cancelled or erased", () => {
 
 test("the turn passes on if the next job must wait for its key", () => {
   const fixture = new Fixture("key", 3);
-  fixture.origins = [];
+  fixture.hasPriorities = true;
   add(fixture.records, "aa", NO_KEY);
   fixture.records.keys[1] = 7;
   add(fixture.records, "a");
@@ -123,7 +123,7 @@ test("the turn passes on if the next job must wait for its key", () => {
 
 test("the most urgent job with an id gets the next turn", () => {
   const fixture = new Fixture("key", 3);
-  fixture.origins = [];
+  fixture.hasPriorities = true;
   const [normal, high, low] = fixture.partitions;
   add(low, "aaa");
   const [first] = fixture.lease() as [Offered];

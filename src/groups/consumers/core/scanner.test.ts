@@ -19,12 +19,11 @@ test("outcomes stay known if retention runs between a scan and a leader change",
   fixture.records.lowest = lowestOf(source());
 
   fixture.failOver();
-  // The fixture does not store outcomes, and its longer ranges would include deleted records.
-  source().outcomes.unknownBelow = 0;
+  // The fixture's longer ranges would include deleted records.
   fixture.records.rangeRecords = 1;
   assert.equal(source().lanes.get(8)?.hasHead, false);
   assert.equal(fixture.lease()[0]?.from, 4);
-  assert.equal(source().outcomes.unknownBelow, 0);
+  assert.deepEqual(source().forgotten.within(), []);
   assert.equal(lowestOf(source()), 4);
 });
 
@@ -34,8 +33,6 @@ test("a record that the scan misses does not make the outcomes of later records 
   const first = fixture.lease()[0] ?? assert.fail();
   fixture.failOver();
   const source = fixture.group.partitions[0] ?? assert.fail();
-  // The fixture does not store outcomes.
-  source.outcomes.unknownBelow = 0;
   assert.equal(source.lanes.get(7)?.count, 4);
 
   fixture.records.keys[1] = undefined;
@@ -49,7 +46,7 @@ test("a record that the scan misses does not make the outcomes of later records 
   fixture.commit();
   assert.deepEqual(fixture.lease(), []);
   assert.equal(source.skipped, 1);
-  assert.equal(source.outcomes.unknownBelow, 2);
+  assert.deepEqual(source.forgotten.within(), [{ from: 1, to: 2 }]);
 });
 
 test("a gap after an erased record does not make the outcomes between them unknown", () => {
@@ -59,12 +56,10 @@ test("a gap after an erased record does not make the outcomes between them unkno
   fixture.records.rangeRecords = 5;
   const first = fixture.lease()[0] ?? assert.fail();
   fixture.failOver();
-  const { outcomes } = fixture.group.partitions[0] ?? assert.fail();
-  outcomes.unknownBelow = 0;
 
   fixture.records.keys[1] = undefined;
   fixture.report(first);
   fixture.commit();
   assert.equal(fixture.lease()[0]?.from, 2);
-  assert.equal(outcomes.unknownBelow, 2);
+  assert.deepEqual(fixture.source.forgotten.within(), [{ from: 1, to: 2 }]);
 });
