@@ -47,6 +47,8 @@ export interface Progress {
   readonly place?: number | undefined;
   /** From its redrive until its first lease: the serials of the jobs that were ready then, and have been ever since. */
   readonly ahead?: readonly number[] | undefined;
+  /** Since its redrive, it has had to wait for its id or key, so later jobs may be ahead of it. */
+  readonly wasHeldUp?: boolean | undefined;
   /** Its record or letter is gone, and the counts have been seen without it. */
   readonly isUncounted?: boolean;
   /** Its record or letter was gone when `cancelJobs` stopped the jobs in its state. */
@@ -186,7 +188,7 @@ export function statesOf(job: Job | undefined, group: Group): JobReport["state"]
   const hasRow = hasName || wasHeld || letter !== undefined;
   // A missing record has no key, so without a row the group cannot tell which lane it belongs to.
   const lacksKey = group === "key" && job.gone !== undefined;
-  if (state === "active") return lacksKey && !hasRow ? [state, "unknown"] : [state];
+  if (state === "active") return lacksKey && (!hasRow || isErased) ? [state, "unknown"] : [state];
   if (state === "dead") return mayLackRow ? [state, "unknown"] : [state];
   if (state === "cancelled") return isErased ? [state, "unknown"] : [state];
   if (state === "finished") {

@@ -35,12 +35,13 @@ export function withPlaces(before: Model, after: Model, group: Group): Model {
 
 /** A redriven job does not wait for a job that has been held up since. Call this when such a hold can begin or end. */
 export function withoutHeldUp(model: Model, group: Group): Model {
-  const placed = model.filter((job) => job.in[group].ahead?.length);
+  const placed = model.filter((job) => job.in[group].ahead !== undefined);
   if (placed.length === 0) return model;
   const free = new Set(contendersIn(model, group).map(({ serial }) => serial));
   return placed.reduce((jobs, job) => {
     const ahead = job.in[group].ahead?.filter((serial) => free.has(serial));
-    return withJob(jobs, withProgress(job, group, { ahead }));
+    const heldUp = !free.has(job.serial) && { wasHeldUp: true };
+    return withJob(jobs, withProgress(job, group, { ahead, ...heldUp }));
   }, model);
 }
 
@@ -63,6 +64,7 @@ export function redrivenBefore(model: Model, job: Job, group: Group): Job[] {
     (other) =>
       other.partition === job.partition &&
       other.in[group].ahead !== undefined &&
+      other.in[group].wasHeldUp !== true &&
       placeOf(other, group) < job.offset,
   );
 }

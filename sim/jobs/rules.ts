@@ -36,7 +36,7 @@ const PRIORITIES = ["normal", "high", "low"];
 export const SLEEP_MS = 86_400_000;
 
 /** Models that differ only in the place of an ended job become equal. */
-export const UNPLACED = { place: undefined, ahead: undefined } as const;
+export const UNPLACED = { place: undefined, ahead: undefined, wasHeldUp: undefined } as const;
 
 export interface Reference {
   readonly sent: JobPosition;
@@ -52,8 +52,12 @@ export function resolveAll(model: Model, { sent, serial }: Reference): (Job | un
   if (serial === undefined) return meaningsOf(model, sent.jobId);
   const job = jobOf(model, serial);
   // Only the owner's row leads from the receipt of a delayed job to its record.
-  const mayLackRow = job !== undefined && (job.gone === "erased" || mayBeEvicted(job, job.owner));
-  return mayLackRow && isDelayReceipt(sent.receipt ?? "") ? [job, undefined] : [job];
+  const mayBeLost = job !== undefined && mayLackRow(job) && isDelayReceipt(sent.receipt ?? "");
+  return mayBeLost ? [job, undefined] : [job];
+}
+
+function mayLackRow(job: Job): boolean {
+  return job.gone === "erased" || mayBeEvicted(job, job.owner);
 }
 
 export function errorOf(serial: number): string {
@@ -73,8 +77,8 @@ export function allowsResult(model: Model, order: Order, result: ScheduleResult)
   if (result.duplicate && dedupeId !== undefined) {
     job = model.find((each) => each.dedupeId === dedupeId);
   } else if (result.duplicate) {
-    // A retry must find its own job, unless an erasure has removed all traces of that.
-    if (job !== undefined && job.gone !== "erased") return false;
+    // A retry must find its own job, unless an erasure or an eviction has removed its row.
+    if (job !== undefined && !mayLackRow(job)) return false;
     return holdersOf(model, jobId).some((each) => each !== undefined && isResultFor(each, result));
   }
   return job !== undefined && isResultFor(job, result);
