@@ -330,17 +330,20 @@ function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): num
 
 function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBudget): GroupTopic {
   const { paused, postponedLanes, waits } = group;
-  const settled = budget.take(group.settled, () => []);
+  
   const named = group.lanes.map((lane): GroupLane => {
     // A handler's error can quote the record.
     return { ...lane, error: "", ...keys.get(lane) };
   });
   // If the response is too large, omit workers before lanes, because the lanes show why the group is stuck.
   const lanes = budget.take(named, ({ worker, error, key = null }) => [worker, error, key]);
+  const workers = budget.take(group.workers, (worker) => [worker]);
+  // There is no limit on these ranges. The console lists the newest letters first, so the oldest ranges are omitted.
+  const settled = budget.take(group.settled.toReversed(), () => []).toReversed();
   return {
     topic: group.topic,
     order: group.order,
-    workers: budget.take(group.workers, (worker) => [worker]),
+    workers,
     lagRecords: group.lagRecords,
     leasedRecords: group.leasedRecords,
     waitingLanes: group.waitingLanes,
