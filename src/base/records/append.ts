@@ -79,7 +79,10 @@ export interface PlacedBatch {
   readonly batch: Uint8Array;
 }
 
-/** Adds one of the server's own batches to an entry. Resolves when that entry is committed. */
+/**
+ * Adds one of the server's own batches to an entry, or replaces the entry's batch at its `expectedOffset`. Resolves when
+ * that entry is committed.
+ */
 export type AppendToEntry = (batch: TargetedBatch) => Promise<unknown>;
 
 /**

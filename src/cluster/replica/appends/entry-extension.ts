@@ -36,6 +36,7 @@ function appendToOpen(own: TargetedBatch, round: DecisionRound, deps: Deps): Pro
   checkOwnBatches([own]);
   const partition = topics.partitionFor(to, undefined);
   if (partition instanceof ProglogError) return Promise.reject(partition);
+  if (expectedOffset !== undefined) entries.withdraw(partition, expectedOffset);
   const baseOffset = entries.nextOffset(partition);
   if (expectedOffset !== undefined && expectedOffset !== baseOffset) {
     return Promise.reject(offsetMismatch(expectedOffset, baseOffset, to));

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { asTransactional, encodeBatch, PRIORITIES_ENABLED, PRIORITY_PARTITIONS } from "#base";
+import { asTransactional, CONSUMERS_TOPIC, encodeBatch, PRIORITIES_ENABLED, PRIORITY_PARTITIONS } from "#base";
 import type { Lease, WorkRequest } from "#base";
+import { findPartition } from "#server/service";
 import { isPending, startFixture } from "../../../cluster/replica/testing/harness.ts";
 import type { Fixture } from "../../../cluster/replica/testing/harness.ts";
 import * as limits from "./limits.ts";
@@ -97,7 +98,10 @@ for (const [name, prepare] of Object.entries(WAYS)) {
       await prepareIds(rig);
       const add = await prepare(rig);
       const { leases } = await waitingPoll(rig);
+      const state = findPartition(rig.topics, { topic: CONSUMERS_TOPIC, partition: 0 });
+      const { highWatermark } = state;
       assert.equal(await entriesDuring(rig, () => Promise.all([add(), leases])), 1);
+      assert.equal(state.highWatermark - highWatermark, 1, "the entry has one state record");
       assert.equal(valuesOf(await leases), "job");
       await rig.failOver();
       assert.equal(await statesOf(rig), "finished active");
