@@ -13,6 +13,7 @@ import { GROUP_ID, HAS_LETTER, HAS_NAME, isHeld, isUnfinished, KEY_HASH } from "
 import type { RowState } from "./table/rows.ts";
 import {
   anonymize,
+  copyName,
   end,
   evict,
   free,
@@ -105,7 +106,7 @@ export function clearRows(group: Group): void {
 
 /**
  * Makes `to` the owner of the topic's ids. Each id takes the state that its job has in `to`, which must cover the same
- * partitions. If `to` has a row of its own for a job, that job's id is forgotten.
+ * partitions.
  */
 export function transferIds(from: Group, to: Group): void {
   const { rows, context } = from;
@@ -113,7 +114,9 @@ export function transferIds(from: Group, to: Group): void {
     if (!rows.has(row, HAS_NAME)) continue;
     const state = stateIn(to, row);
     const position = positionOf(from, row);
-    const isTaken = position >= 0 && homeOf(to, row).rows.get(position) !== undefined;
+    const own = position < 0 ? undefined : homeOf(to, row).rows.get(position);
+    const isTaken = own !== undefined;
+    if (isTaken) copyName(row, to, own);
     // A group that stays needs the rows of its held and dead jobs.
     if (!from.isDeleted && (isHeld(rows.stateOf(row)) || rows.stateOf(row) === "dead")) {
       if (state === undefined || isTaken) anonymize(from, row);

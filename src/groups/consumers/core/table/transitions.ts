@@ -27,6 +27,15 @@ import { RESTATED, REWRITTEN } from "./table.ts";
 /** The key and the framing of a record in `HELD_TOPIC`. */
 const HELD_RECORD_BYTES = 64;
 
+const NAME_FIELDS = [field.TICKET, field.ADDED_MS, field.TIMESTAMP_MS];
+const NAME_FLAGS = [
+  field.HAS_NAME,
+  field.HAS_ID,
+  field.HAS_TOKEN,
+  field.IS_NEWEST,
+  field.WAS_DELAYED,
+];
+
 export type EndedState = "finished" | "cancelled" | "deleted" | "skipped" | "discarded";
 
 export interface Naming extends JobName {
@@ -303,6 +312,23 @@ export function split(from: Group, row: number, to: Group, state: RowState): voi
   anonymize(from, row);
   indexAll(to, named, 1);
   mark(to, named, REWRITTEN);
+}
+
+/** Instead of `transfer`, if `to` has a row of its own for the job: gives that row the name of `named`. */
+export function copyName(named: number, to: Group, row: number): void {
+  const { rows } = to;
+  // A held job counts as unfinished with or without an id, and may be in a lane.
+  const isReindexed = !isHeld(rows.stateOf(row));
+  if (isReindexed) indexState(to, row, -1);
+  rows.setName(row, rows.nameOf(named));
+  for (const each of NAME_FIELDS) rows.set(row, each, rows.get(named, each));
+  for (const flag of NAME_FLAGS) rows.flag(row, flag, rows.has(named, flag));
+  if (to.order !== "key") rows.set(row, field.KEY_HASH, rows.get(named, field.KEY_HASH));
+  rows.setEntry(row, rows.entryOf(named));
+  if (isReindexed) indexState(to, row, 1);
+  indexName(to, row, 1);
+  if (!isReindexed) indexRevived(to, row, 1);
+  mark(to, row, REWRITTEN);
 }
 
 /** Points the row at its error in `HELD_TOPIC`, or with -1 at none. */

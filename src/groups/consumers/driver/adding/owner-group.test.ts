@@ -104,11 +104,11 @@ test("if the owner is deleted, each id takes the state that its job has in the n
     for (let count = 0; count < 2; count++) {
       assert.equal(
         await statesOfIds(rig, "a0", "a1", "a2", "a3"),
-        "finished unknown active waiting",
+        "finished retrying active waiting",
       );
       await rig.failOver();
     }
-    assert.equal((await reportOf(rig, { offset: 1 })).state, "retrying");
+    assert.equal(await holderOf(rig, "a1"), 1);
     await rig.report(resultOf(running));
     assert.deepEqual([await holderOf(rig, "a2"), await holderOf(rig, "a3")], [undefined, 3]);
   }));
@@ -170,3 +170,40 @@ test("deleting a queue's group hides it, and its next worker continues where it 
     await rig.failOver();
     assert.deepEqual([rig.summary.deadRecords, (await listAll(rig, "dead")).length], [1, 1]);
   }));
+
+test("a new group of a queue replaces a hidden one, and deleting one of two hides neither", () =>
+  withRig(async (rig) => {
+    const groupCount = async () => (await groupOf(rig)).context.groups.size;
+    await rig.work({ group: "first", ...QUEUE });
+    await addJob(rig, "a");
+    await rig.consumers.table?.delete({ ...KEY, group: "first" });
+    await rig.work(QUEUE);
+    assert.deepEqual([await groupCount(), await holderOf(rig, "a")], [1, 0]);
+    await rig.work({ group: "second", ...QUEUE });
+    await rig.consumers.table?.delete({ ...KEY, group: "second" });
+    assert.equal(await groupCount(), 1);
+  }));
+
+for (const [owner, holder, prepare] of [
+  ["an abandoned group", undefined, (rig: Rig) => rig.work(AUDIT)],
+  ["a queue's group", 0, (rig: Rig) => rig.work({ ...AUDIT, ...QUEUE })],
+  [
+    "a paused group",
+    0,
+    async (rig: Rig) => {
+      await rig.work(AUDIT);
+      await rig.consumers.table?.change({ ...AUDIT, paused: true });
+    },
+  ],
+] as const) {
+  test(`${owner} ${holder === undefined ? "loses" : "keeps"} an id that another group finished a day ago`, () =>
+    withRig(async (rig) => {
+      await prepare(rig);
+      await addJob(rig, "nightly");
+      await finish(rig);
+      await rig.pass(23 * 3_600_000);
+      assert.equal(await holderOf(rig, "nightly"), 0);
+      await rig.pass(3_600_001);
+      assert.equal(await holderOf(rig, "nightly"), holder);
+    }));
+}

@@ -197,47 +197,6 @@ function byName(groups: ActiveGroups, topicId: number, name: JobName): Resolved 
   };
 }
 
-/** Does the reads that a plan for these changes needs, since the plan itself cannot wait. */
-export async function prepareClaims(
-  host: ReferencesHost,
-  topic: TopicState,
-  changes: readonly ScheduleChange[],
-  { subject: sender }: WorkCaller,
-): Promise<void> {
-  const { core, deps, upkeep, cache } = host.groups;
-  const ids = changes.flatMap(({ jobId, cancel }) => (cancel === true ? [] : (jobId ?? [])));
-  if (ids.length > 0 && core.ownerOf(topic.id)?.isStandby === true) await deps.kafkaGroups.loaded();
-  // Nothing reports that compaction has removed a record ahead of the cursor, and its job must not hold its id.
-  for (const key of hasCompactPolicy(topic.settings) ? ids.map(keyOf) : []) {
-    const queuedHolder = (): { owner: Group; row: number; offset: number } | undefined => {
-      const owner = core.ownerOf(topic.id);
-      const row = owner === undefined ? NO_ROW : upkeep.holderOf(owner, key);
-      if (owner === undefined || row === NO_ROW || owner.rows.stateOf(row) !== "queued") {
-        return undefined;
-      }
-      return isRunning(owner, row) ? undefined : { owner, row, offset: positionOf(owner, row) };
-    };
-    const holder = queuedHolder();
-    const log = holder && logOf(deps.topics, homeOf(holder.owner, holder.row));
-    if (
-      holder === undefined ||
-      log === undefined ||
-      holder.offset < 0 ||
-      holder.offset >= log.stableOffset
-    ) {
-      continue;
-    }
-    const chunk = await readChunk(cache, log, holder.offset, { readBytes: headReadBytes, sender });
-    if (chunk?.recordAt(holder.offset).kind !== "gone") continue;
-    await host.command(() => {
-      const current = queuedHolder();
-      if (current?.row === holder.row && current.offset === holder.offset) {
-        transitions.end(current.owner, current.row, "deleted");
-      }
-    }, holder.owner.owner);
-  }
-}
-
 /** Whether a pending record is the named job, rather than another one with the same id. */
 export function isJob({ terms }: Pending, { ticket }: JobName): boolean {
   return (terms.ticket ?? 0) === ticket && terms.cron === undefined;

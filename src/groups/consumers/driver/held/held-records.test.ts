@@ -129,6 +129,21 @@ test("a job dies from its copy, and can be redriven", () =>
     assert.match(await statesOf(rig), /^finished /);
   }));
 
+test("a reset to the start keeps a job that exists only as a copy", () =>
+  withRig(async (rig) => {
+    await copyFirst(rig);
+    await rig.consumers.table?.change({ ...KEY, reset: { to: "start" } });
+    await rig.pass(HOUR_MS);
+    assert.equal(textOf((await rig.leaseOne({ waitMs: 30_000 })).records[0]?.value), "held");
+  }));
+
+test("deleting a job's record on request also ends the job that was copied", () =>
+  withRig(async (rig) => {
+    await copyFirst(rig);
+    await rig.consumers.dropCopies(KEY.topic, new Map([[0, 8]]));
+    assert.match(await statesOf(rig), /^cancelled /);
+  }));
+
 test("a job whose copy is gone is cancelled, and frees its key", () =>
   withRig(async (rig) => {
     await copyFirst(rig);
