@@ -48,6 +48,17 @@ describe("the checks of consumers", () => {
     assert.deepEqual(found, ["W3", "W4", "W5"]);
   });
 
+  test("a letter without an error, and a record that passes a redriven job", () => {
+    const found = rulesOf((checker) => {
+      checker.at(at(0)).isRejected = checker.at(at(1)).isHandled = true;
+      checker.deadLetter({ topic: "dead", partition: 0, offset: 0 }, 0, "k", "");
+      for (const letter of checker.letters) letter.isDue = true;
+      checker.produced(at(2), 2, "k");
+      checker.started(at(2), 2, 1);
+    });
+    assert.deepEqual(found, ["W4", "W8"]);
+  });
+
   test("a letter starts only after its redrive, which copies no letter", () => {
     const letterAt = (offset: number): Place => ({ topic: "dead", partition: 0, offset });
     const found = rulesOf((checker) => {

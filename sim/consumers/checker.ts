@@ -6,7 +6,7 @@
  *   batch, the earlier ones can also precede it in the same call.
  * - W2: a lane has at most one lease that a worker may consider valid.
  * - W3: a record is finished once, with its output or its dead letter, and is not leased after that.
- * - W4: a dead letter has a cause. A poison record ends few processes, and without other faults no
+ * - W4: a dead letter has a cause and an error. A poison record ends few processes, and without other faults no
  *   other record becomes a dead letter with it.
  * - W5: all records finish once the faults have ended. An election alone lets no lease expire, and work
  *   continues within 2 s. A late `done` counts.
@@ -14,7 +14,7 @@
  * - W7: a call that is sent during a pause gets no lease, and a retried record does not wait again, also after
  *   an election.
  * - W8: a dead letter starts only if it was redriven, and not discarded, and after the records that the lane
- *   of its origin had then.
+ *   of its origin had then. It runs before the later records of that lane.
  * - W9: the leases of a group stay within its rate and its concurrency, also across elections.
  */
 import type { ConsumerOrder, WorkRequest, WorkResponse } from "../../src/base/index.ts";
@@ -49,6 +49,8 @@ export interface Promises {
   readonly hasNoExpiries: boolean;
   /** An operator redrives single letters, so they have no order among themselves. */
   readonly choosesLetters?: boolean;
+  /** A redriven job can wait for room in the table, and later records can pass it meanwhile. */
+  readonly hasSmallTable?: boolean;
 }
 
 /** A record or a dead letter, and what the group has done with it. */
@@ -79,6 +81,8 @@ export class Item {
   isDiscarded = false;
   /** For a letter: the last record of the lane of its origin, at its first redrive. */
   follows: Item | undefined;
+  /** For a record: the unfinished letters of its lane whose redrive was answered before it was appended. */
+  awaits: readonly Item[] = [];
   retriedAtStarts: number | undefined;
   starts = 0;
   failures = 0;
@@ -166,6 +170,11 @@ export class LeaseChecker {
     // Dead letters exclude the other records of their key or partition. W8 checks their order with those.
     const queue = `${place.topic} ${lane}`;
     if (!isLetter) this.#queues.set(id, queue);
+    if (!isLetter && this.#promises.hasSmallTable !== true) {
+      item.awaits = this.letters.filter(
+        (letter) => letter.lane === lane && letter.isDue && !letter.isFinished,
+      );
+    }
     if (!isLetter || this.#promises.choosesLetters !== true) {
       item.previous = this.#lastOfLane.get(queue);
     }
@@ -186,6 +195,7 @@ export class LeaseChecker {
       item.failures >= this.plan.attempts ||
       (error.startsWith("the lease expired") && mayExpire && this.plan.attempts < Infinity);
     if (!hasCause) this.#report("W4", `${item.name} became a dead letter without cause: ${error}`);
+    if (error === "" && !item.isGone) this.#report("W4", `the letter of ${item.name} has no error`);
     item.isDead = true;
     const letter = this.produced(place, id, key, true);
     letter.isGone = this.#erasedIds.has(id);
@@ -248,6 +258,8 @@ export class LeaseChecker {
     if (item.follows?.isFinished === false) {
       this.#report("W8", `${item.name} started before ${item.follows.name} was finished`);
     }
+    const passed = item.awaits.find((each) => !each.isHandled && !each.isFinished);
+    if (passed !== undefined) this.#report("W8", `${item.name} started before ${passed.name}`);
     // A skip takes the lease from a worker that does not know it.
     if (item.isOvertaken && !this.#hasRuns && item.skips === 0) {
       this.#report("W1", `${item.name} started after a later record of its key`);

@@ -3,6 +3,7 @@ import {
   batchEndOffset,
   CONSUMERS_TOPIC,
   decodeBatch,
+  HELD_TOPIC,
 } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { worldOf } from "../harness/index.ts";
@@ -23,6 +24,8 @@ const CALM_MS = 1_800_000;
 const TIMEOUTS_MS = 31_000;
 const RESUME_MS = 2_000;
 const EVENTS_MAX = 2_000_000;
+/** Only `#remove` deletes records, and it waits for no group. */
+const SHORT_RETENTION = { "retention.unfinished": "keep", "retention.ms": "200" };
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -72,7 +75,7 @@ class ConsumerRun implements Crew {
     this.#state = new StateChecker(stage.laneLimits.groupLanesMax, log, (text) =>
       report("W6", text),
     );
-    log.create(TOPIC, this.#partitions);
+    log.create(TOPIC, this.#partitions, stage.copiesHeldJobs ? SHORT_RETENTION : {});
     log.create(OUTPUTS, 2);
     log.listeners.push({
       appended: (to, batch) => this.#appended(to, batch),
@@ -95,7 +98,12 @@ class ConsumerRun implements Crew {
       };
       const group = new LeaseChecker(
         options.subject === "batches" ? this.#withBatches(plan) : plan,
-        { hasOnlyPoison, hasNoExpiries, choosesLetters },
+        {
+          hasOnlyPoison,
+          hasNoExpiries,
+          choosesLetters,
+          hasSmallTable: stage.rowsMax !== undefined,
+        },
         report,
       );
       this.#operators.push(new Operator(this, group));
@@ -304,6 +312,7 @@ class ConsumerRun implements Crew {
       return;
     }
     for (const record of decodeBatch(batch)) {
+      if (topic === HELD_TOPIC) this.stage.count(record.headers.length > 0 ? "copies" : "errors");
       const place = { topic, partition, offset: record.offset };
       const text = decoder.decode(record.value ?? undefined);
       const key = record.key === null ? undefined : decoder.decode(record.key);

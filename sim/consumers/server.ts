@@ -59,6 +59,7 @@ export class Server {
     this.process = new Process(stage.world, stage.random, stage.isRough ? stage.below(2_000) : 0);
     this.process.begin();
     const { clock } = this.process;
+    const { rowsMax } = stage;
     const onChange = (listener: () => void): (() => void) => {
       this.#listeners.add(listener);
       return () => void this.#listeners.delete(listener);
@@ -78,7 +79,12 @@ export class Server {
       schedule: (task) => void clock.after(0.05, task),
       meter: new Meter({ clock }),
       laneLimits: stage.laneLimits,
-      delayLimits: { positionsMax: 0, positionsMin: 4, markersMax: 1_000 },
+      delayLimits: {
+        positionsMax: 0,
+        positionsMin: 4,
+        markersMax: 1_000,
+        ...(rowsMax !== undefined && { jobIdsMax: rowsMax }),
+      },
     });
     const known = (): Server | undefined => this.known;
     const replica = {
@@ -226,7 +232,7 @@ export class Server {
     return used as Topics;
   }
 
-  /** As an entry without records. The topics here have no retention, so no other change is asked for. */
+  /** As an entry without records. Other changes have no effect here. */
   #createTopic({ name: topic }: { readonly name: string }): Promise<void> {
     const to = { topic, partition: 0, create: true };
     const entry = [{ to, batch: new Uint8Array(0), expectedOffset: Number.MAX_SAFE_INTEGER }];

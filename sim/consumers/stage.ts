@@ -38,6 +38,10 @@ export class Stage {
   readonly laneLimits: LaneLimits;
   /** The state topic claims a size at which followers replay it before they are elected. */
   readonly hasLargeState: boolean;
+  /** If set, the job table is so small that dead jobs lose their rows, and redrives join in parts. */
+  readonly rowsMax: number | undefined;
+  /** The topic's retention waits for its workers, so the leader copies the held jobs. */
+  readonly copiesHeldJobs: boolean;
   readonly counts: Record<string, number> = {};
   faults: Faults = NO_FAULTS;
   /** Until then, the disk is full. */
@@ -52,7 +56,10 @@ export class Stage {
     this.weather = this.pick("storm", "storm", "storm", "sparse", "poison", "elections");
     const small = { laneOffsetsMax: this.pick(1, 3), groupLanesMax: 16, rewriteStepBytes: 300 };
     this.laneLimits = this.pick(small, small, LANE_LIMITS);
-    this.hasLargeState = chance(world.random("state size"), 0.5);
+    const ofTable = world.random("job table");
+    this.hasLargeState = chance(ofTable, 0.5);
+    this.rowsMax = chance(ofTable, 0.3) ? 2 + below(ofTable, 10) : undefined;
+    this.copiesHeldJobs = chance(ofTable, 0.5);
     if (!this.isRough) return;
     this.faults = {
       delayMsMean: this.pick(1, 10, 50),
