@@ -11,11 +11,13 @@
  * 5 closed   key
  * 6 span     kind u8 · added u8 · from · length
  * 7 row      number · length u8 · the bytes of `table/rows.ts`, without trailing zeros
- * 8 states   group id · state u8 · time · count · (distance to the previous word · 32 rows as bits u32)…
+ * 8 states   group id · state u8 · time, or −1 if each row keeps its own · rows
  * 9 clusters count · cluster id…
  * 10 restart   discards all that was replayed, because a migration begins again
  * 11 migrated  the records of version 1 no longer count
  * 12 erased    earlier records have the hash of an erased id, so a rewrite is due
+ * 13 unnamed   rows
+ * rows       count · (distance to the previous word · 32 rows as bits u32)…
  * run        count · (offset − the offset before it)…, for the leased records after `from`
  * trouble    suspect to · ended serial · failures · expiries · expired probes
  * lease      serial · its from − from · its to − from · [worker · request id · lease ms · endless u8 · policy]
@@ -57,6 +59,7 @@ const ITEM = {
   restart: 10,
   migrated: 11,
   erased: 12,
+  unnamed: 13,
 } as const;
 const GROUP_FLAGS = ["isPaused", "ownsIds", "isQueue", "isRetired"] as const;
 const FLAG = {
@@ -73,6 +76,7 @@ const POLICY_FIELDS = ["attempts", "delayMsMin", "delayMsMax"] as const;
 const NOT_STATED = -1;
 const NO_LIMIT = -2;
 export const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
+const OWN_TIME = -1;
 const WORD_ROWS = 32;
 
 /** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
@@ -207,17 +211,17 @@ export class StateWriter {
   }
 
   /** Stores what `Rows.restate` has set. As bits, even a reset of all rows fits into one record. */
-  states(rows: Rows, ascending: Iterable<number>): void {
+  states(rows: Rows, ascending: Iterable<number>, keepsTime = false): void {
     const sets = new Map<string, { readonly first: number; readonly words: number[] }>();
     let latest: { readonly first: number; readonly words: number[] } | undefined;
     const valuesOf = (row: number): number[] => [
       rows.get(row, GROUP_ID),
       ROW_STATES.indexOf(rows.stateOf(row)),
-      rows.get(row, TIME_MS),
+      keepsTime ? OWN_TIME : rows.get(row, TIME_MS),
     ];
     const isSame = (row: number, other: number): boolean =>
       rows.stateOf(row) === rows.stateOf(other) &&
-      rows.get(row, TIME_MS) === rows.get(other, TIME_MS) &&
+      (keepsTime || rows.get(row, TIME_MS) === rows.get(other, TIME_MS)) &&
       rows.get(row, GROUP_ID) === rows.get(other, GROUP_ID);
     for (const row of ascending) {
       if (latest === undefined || !isSame(row, latest.first)) {
@@ -225,25 +229,35 @@ export class StateWriter {
         latest = sets.get(key) ?? { first: row, words: [] };
         sets.set(key, latest);
       }
-      const { words } = latest;
-      const word = Math.floor(row / WORD_ROWS);
-      if (words.at(-2) !== word) words.push(word, 0);
-      words.push(((words.pop() as number) | (1 << (row % WORD_ROWS))) >>> 0);
+      addToWords(latest.words, row);
     }
     const fields = this.#fields;
     for (const { first, words } of sets.values()) {
       fields.u8(ITEM.states);
       for (const value of valuesOf(first)) fields.varint(value);
-      fields.varint(words.length / 2);
-      for (let at = 0; at < words.length; at += 2) {
-        fields.varint((words[at] as number) - (words[at - 2] ?? 0));
-        fields.u32(words[at + 1] as number);
-      }
+      this.#words(words);
     }
+  }
+
+  /** Stores a call of `Rows.unname` for each row. */
+  unnamed(ascending: Iterable<number>): void {
+    const words: number[] = [];
+    for (const row of ascending) addToWords(words, row);
+    this.#fields.u8(ITEM.unnamed);
+    this.#words(words);
   }
 
   finish(): Uint8Array {
     return this.#fields.finishAsView();
+  }
+
+  #words(words: readonly number[]): void {
+    const fields = this.#fields;
+    fields.varint(words.length / 2);
+    for (let at = 0; at < words.length; at += 2) {
+      fields.varint((words[at] as number) - (words[at - 2] ?? 0));
+      fields.u32(words[at + 1] as number);
+    }
   }
 
   #run(offsets: readonly number[], from: number): void {
@@ -279,6 +293,13 @@ export class StateWriter {
   }
 }
 
+/** `words` has pairs: the number of a word, and its bits. */
+function addToWords(words: number[], row: number): void {
+  const word = Math.floor(row / WORD_ROWS);
+  if (words.at(-2) !== word) words.push(word, 0);
+  words.push(((words.pop() as number) | (1 << (row % WORD_ROWS))) >>> 0);
+}
+
 export function emptyState(): StoredState {
   return { groups: new Map(), rows: new Rows(), isMigrated: false };
 }
@@ -307,6 +328,8 @@ export function replay(state: StoredState, record: Uint8Array, offset: number, s
       replayRow(state.rows, fields, shiftMs);
     } else if (item === ITEM.states) {
       replayStates(state.rows, fields);
+    } else if (item === ITEM.unnamed) {
+      replayWords(state.rows, fields, (row) => state.rows.unname(row));
     } else if (item === ITEM.source) {
       source = replaySource(state, fields);
     } else if (item === ITEM.lane && source !== undefined) {
@@ -405,19 +428,25 @@ export function shiftDueTime(rows: Rows, row: number, byMs: number): void {
   for (const time of [TIME_MS, STARTED_MS]) rows.set(row, time, shifted(rows.get(row, time), byMs));
 }
 
-/** A row can be missing for the same reason as a group. */
 function replayStates(rows: Rows, fields: FieldReader): void {
   const groupId = fields.varint();
   const state = ROW_STATES[fields.varint()];
   if (state === undefined) throw fields.malformed("has an unknown state of a job");
   const timeMs = fields.varint();
+  replayWords(rows, fields, (row) => {
+    rows.restate(row, groupId, state, timeMs === OWN_TIME ? rows.get(row, TIME_MS) : timeMs);
+  });
+}
+
+/** A row can be missing for the same reason as a group. */
+function replayWords(rows: Rows, fields: FieldReader, change: (row: number) => void): void {
   for (let count = fields.varint(), word = 0; count > 0; count--) {
     word += fields.varint();
     for (let bits = fields.u32() | 0; bits !== 0; bits &= bits - 1) {
       const row = word * WORD_ROWS + 31 - Math.clz32(bits & -bits);
-      if (rows.stateOf(row) !== "free") rows.restate(row, groupId, state, timeMs);
+      if (rows.stateOf(row) !== "free") change(row);
     }
-    if (state === "free") rows.releaseAround(word * WORD_ROWS);
+    rows.releaseAround(word * WORD_ROWS);
   }
 }
 

@@ -5,7 +5,7 @@ import { kindsOf, spansOf } from "./spans.ts";
 import { Changes } from "./state.ts";
 import type { Context, Group, Report } from "./state.ts";
 import { ROW_BYTES } from "./table/rows.ts";
-import { REWRITTEN } from "./table/table.ts";
+import { MOVED, RESTATED, REWRITTEN, UNNAMED } from "./table/table.ts";
 import { mark } from "./table/transitions.ts";
 
 /** The spans that a rewrite takes from a set at a time. */
@@ -60,17 +60,24 @@ function writeRows({ table }: Context, writer: StateWriter): { row: number; end:
   const { rows, changed } = table;
   const unplaced: { row: number; end: number }[] = [];
   const restated: number[] = [];
+  const moved: number[] = [];
+  const unnamed: number[] = [];
   table.changed = [];
   for (const row of changed) {
-    if (rows.markOf(row) === REWRITTEN && rows.stateOf(row) !== "free") {
+    const how = rows.markOf(row);
+    if (how === REWRITTEN && rows.stateOf(row) !== "free") {
       const isUnplaced = table.unplaced.has(row);
       writer.row(rows, row, isUnplaced);
       if (isUnplaced) unplaced.push({ row, end: writer.finish().length });
     } else {
-      restated.push(row);
+      if ((how & RESTATED) === RESTATED) restated.push(row);
+      else if ((how & MOVED) !== 0) moved.push(row);
+      if ((how & UNNAMED) !== 0 && rows.stateOf(row) !== "free") unnamed.push(row);
     }
     rows.setMark(row, 0);
   }
+  if (unnamed.length > 0) writer.unnamed(Int32Array.from(unnamed).sort());
+  if (moved.length > 0) writer.states(rows, Int32Array.from(moved).sort(), true);
   if (restated.length === 0) return unplaced;
   writer.states(rows, restated.length === 1 ? restated : Int32Array.from(restated).sort());
   for (const row of restated) if (rows.stateOf(row) === "free") rows.releaseAround(row);

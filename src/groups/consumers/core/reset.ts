@@ -23,6 +23,9 @@ import {
   transfer,
 } from "./table/transitions.ts";
 
+/** A change of owner is one entry, which stores each split row whole. Further held jobs lose their ids. */
+export const SPLIT_ROWS_MAX = 32_768;
+
 interface ResetOptions {
   readonly order: ConsumerOrder;
   readonly epoch: number;
@@ -110,16 +113,19 @@ export function clearRows(group: Group): void {
  */
 export function transferIds(from: Group, to: Group): void {
   const { rows, context } = from;
+  let splitsLeft = SPLIT_ROWS_MAX;
   for (const row of rowsOf(from)) {
     if (!rows.has(row, HAS_NAME)) continue;
     const state = stateIn(to, row);
     const position = positionOf(from, row);
+
     const own = position < 0 ? undefined : homeOf(to, row).rows.get(position);
     const isTaken = own !== undefined;
-    if (isTaken) copyName(row, to, own);
-    // A group that stays needs the rows of its held and dead jobs.
-    if (!from.isDeleted && (isHeld(rows.stateOf(row)) || rows.stateOf(row) === "dead")) {
-      if (state === undefined || isTaken) anonymize(from, row);
+    if (isTaken && splitsLeft-- > 0) copyName(row, to, own);
+    // A group that stays needs the rows of its held jobs, and should keep those of its dead ones.
+    const isDead = rows.stateOf(row) === "dead";
+    if (!from.isDeleted && (isHeld(rows.stateOf(row)) || (isDead && splitsLeft > 0))) {
+      if (state === undefined || isTaken || splitsLeft-- <= 0) anonymize(from, row);
       else split(from, row, to, state);
       continue;
     }

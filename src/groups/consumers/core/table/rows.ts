@@ -244,6 +244,12 @@ export class Rows {
     this.#page(row).bytes.set(name, startOf(row) + NAME_AT);
   }
 
+  /** Like `restate`, this is stored without the row. */
+  unname(row: number): void {
+    this.nameOf(row).fill(0);
+    for (const flag of [HAS_NAME, HAS_ID, IS_NEWEST]) this.flag(row, flag, false);
+  }
+
   entryOf(row: number): EntryId {
     const cluster = this.clusters[this.get(row, ENTRY_CLUSTER)] ?? "";
     return { cluster, term: this.get(row, ENTRY_TERM), index: this.get(row, ENTRY_INDEX) };

@@ -19,9 +19,14 @@ import {
 const TOPIC_SHARE_OF_FREE = 7;
 const OWNER_SHARE_OF_FREE = 15;
 
-/** How much of a changed row the next entry stores: what `Rows.restate` sets, or all of it. */
-export const RESTATED = 1;
-export const REWRITTEN = 2;
+/**
+ * How much of a changed row the next entry stores, as bits: what `Rows.restate` sets except for the time, all that it
+ * sets, that the name is gone, or the whole row.
+ */
+export const MOVED = 0b0001;
+export const RESTATED = 0b0011;
+export const UNNAMED = 0b0100;
+export const REWRITTEN = 0b1111;
 
 export class Table {
   readonly rows: Rows;

@@ -22,7 +22,7 @@ import {
 import { homeOf, type JobName, laneOfRow, newestWith, positionOf, rowOfHead } from "./queries.ts";
 import * as field from "./rows.ts";
 import { isHeld, isUnfinished, NO_ROW, type RowState } from "./rows.ts";
-import { RESTATED, REWRITTEN } from "./table.ts";
+import { MOVED, RESTATED, REWRITTEN, UNNAMED } from "./table.ts";
 
 /** The key and the framing of a record in `HELD_TOPIC`. */
 const HELD_RECORD_BYTES = 64;
@@ -286,9 +286,8 @@ export function anonymize(group: Group, row: number): void {
   noteForgotten(group, row);
   indexRevived(group, row, -1);
   indexName(group, row, -1);
-  rows.setName(row, new Uint8Array(field.NAME_BYTES));
-  for (const flag of [field.HAS_NAME, field.HAS_ID, field.IS_NEWEST]) rows.flag(row, flag, false);
-  mark(group, row, REWRITTEN);
+  rows.unname(row);
+  mark(group, row, UNNAMED);
 }
 
 /** Moves a named row to the group that takes over the topic's ids. */
@@ -297,10 +296,10 @@ export function transfer(from: Group, row: number, to: Group, state: RowState): 
   assert(!isHeld(state) && state !== "dead", "attempts belong to the group that made them");
   indexAll(from, row, -1);
   context.table.errors.delete(row);
-  const timeMs = rows.stateOf(row) === state ? rows.get(row, field.TIME_MS) : context.wallMs;
-  rows.restate(row, to.id, state, timeMs);
+  const keepsTime = rows.stateOf(row) === state;
+  rows.restate(row, to.id, state, keepsTime ? rows.get(row, field.TIME_MS) : context.wallMs);
   indexAll(to, row, 1);
-  mark(to, row, RESTATED);
+  mark(to, row, keepsTime ? MOVED : RESTATED);
 }
 
 /** Like `transfer`, but `from` keeps the row without its name. */
@@ -353,9 +352,9 @@ export function mark(
   how: number,
 ): void {
   const before = rows.markOf(row);
-  if (before >= how) return;
+  if ((before & how) === how) return;
   if (before === 0) context.table.changed.push(row);
-  rows.setMark(row, how);
+  rows.setMark(row, before | how);
   context.changes.row(how === REWRITTEN);
 }
 
