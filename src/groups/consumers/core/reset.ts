@@ -45,7 +45,10 @@ export function reset(
 ): void {
   assert(group.leaseCount === 0, "a group with leases is not reset");
   for (const { lanes } of group.sources) {
-    for (const lane of lanes.values()) if (lane.isHeld) close(lane);
+    for (const lane of lanes.values()) {
+      // The other lanes stay, because a row does not say that its job waits for its dead letter.
+      if (lane.isHeld && (order !== group.order || cursors.has(lane.home))) close(lane);
+    }
   }
   for (const source of group.partitions) {
     const cursor = cursors.get(source);
