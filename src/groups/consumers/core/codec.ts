@@ -7,7 +7,7 @@
  * 1 group    id · name · topic · topic id · owner · order u8 · epoch · flags u8 · forgotten added ms · forgotten index
  * 2 deleted  id
  * 3 source   group id · partition · cursor · skipped · dead below · topic id of the letters · cleared u8
- * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run] · [cancelled to]
+ * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run] · [cancelled to] · [held]
  * 5 closed   key
  * 6 span     kind u8 · added u8 · from · length
  * 7 row      number · length u8 · the bytes of `table/rows.ts`, without trailing zeros
@@ -19,6 +19,7 @@
  * 13 unnamed   rows
  * rows       count · (distance to the previous word · 32 rows as bits u32)…
  * run        count · (offset − the offset before it)…, for the leased records after `from`
+ * held       partition, or −1 · [key]; only if the lane has a negative key and no records
  * trouble    suspect to · ended serial · failures · expiries · expired probes
  * lease      serial · its from − from · its to − from · [worker · request id · lease ms · endless u8 · policy]
  * policy     attempts · minimum delay · maximum delay; −1 means unspecified, and −2 means unlimited
@@ -188,6 +189,10 @@ export class StateWriter {
     if (lease !== undefined) this.#lease(lease, from);
     if (leasedLater !== undefined) this.#run(leasedLater, from);
     if (cancelledTo > from) fields.varint(cancelledTo);
+    if (lane.key >= 0 || lane.count > 0) return;
+    const { heldKey } = lane;
+    fields.varint(heldKey?.partition ?? -1);
+    if (heldKey !== undefined) fields.varint(heldKey.key);
   }
 
   closed(key: number): void {
@@ -459,7 +464,7 @@ function readLane(
   const flags = fields.u8();
   const hasTrouble = (flags & FLAG.trouble) !== 0;
   const from = fields.varint();
-  return {
+  const lane: LaneValue = {
     key,
     from,
     hasHead: (flags & FLAG.front) !== 0,
@@ -476,6 +481,8 @@ function readLane(
     leasedLater: readRun(fields, flags, from),
     cancelledTo: (flags & FLAG.hidden) === 0 ? 0 : fields.varint(),
   };
+  const partition = key >= 0 || lane.count > 0 ? -1 : fields.varint();
+  return partition < 0 ? lane : { ...lane, heldKey: { partition, key: fields.varint() } };
 }
 
 export function readRun(fields: FieldReader, flags: number, from: number): number[] | undefined {

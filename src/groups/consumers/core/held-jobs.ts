@@ -76,14 +76,18 @@ export function openFor(group: Group, row: number): Lane {
 
 /** Makes an open lane that of a held job. */
 export function attach(lane: Lane, row: number): void {
-  const { source } = lane;
-  const { group } = source;
+  const { group } = lane.source;
   lane.row = row;
-  lane.home = homeOf(group, row);
-  lane.turnKey = turnKeyOf(group, row);
-  lane.place = group.rows.get(row, field.PLACE);
-  source.heldLaneCount += 1;
-  group.heldLaneCount += 1;
+  holdKey(lane, homeOf(group, row), turnKeyOf(group, row), group.rows.get(row, field.PLACE));
+}
+
+/** Makes an open lane take turns with the jobs of a key. */
+export function holdKey(lane: Lane, home: Source, key: number, place: number): void {
+  lane.home = home;
+  lane.turnKey = key;
+  lane.place = place;
+  lane.source.heldLaneCount += 1;
+  home.group.heldLaneCount += 1;
 }
 
 /** Closes the lane of a held job that is not leased. The job then waits in its row again. */

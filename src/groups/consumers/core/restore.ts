@@ -1,7 +1,7 @@
 /** Rebuilds the lanes and the indexes of the rows from the stored state. */
 import { assert } from "#base";
 import { shiftDueTime } from "./codec.ts";
-import { attach } from "./held-jobs.ts";
+import { attach, holdKey } from "./held-jobs.ts";
 import { keepOffset, openLane, requeue } from "./lanes.ts";
 import { beginLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
@@ -80,8 +80,10 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   const { group } = source;
   const lane = openLane(source, value.key, value.from);
   const row = value.key < 0 ? source.held.get(-1 - value.key) : undefined;
-  // A late result can have finished the job while the lease goes on. Its lane then no longer holds the key.
-  if (row !== undefined && value.count > 0) {
+  const { heldKey } = value;
+  if (heldKey !== undefined) {
+    holdKey(lane, group.partitions[heldKey.partition] as Source, heldKey.key, 0);
+  } else if (row !== undefined && value.count > 0) {
     unschedule(group, row);
     attach(lane, row);
   }

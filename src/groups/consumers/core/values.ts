@@ -129,6 +129,13 @@ export interface LaneValue {
   /** Whether the record is waiting to be dead-lettered. */
   readonly isDoomed: boolean;
   readonly lease: LeaseValue | undefined;
+  /** Set if a late result has finished a held job while the next lease goes on. That lease still holds this key. */
+  readonly heldKey?: HeldKey | undefined;
+}
+
+export interface HeldKey {
+  readonly partition: number;
+  readonly key: number;
 }
 
 export interface StoredSource {
