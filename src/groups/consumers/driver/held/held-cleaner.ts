@@ -86,7 +86,8 @@ export class HeldCleaner {
     this.#groupIds = groups.map(({ id }) => id);
     for (const group of held.isWritable ? groups : []) {
       if (group.heldCounts.retrying + group.heldCounts.postponed === 0) continue;
-      for (const source of group.partitions) await this.#copyOldJobs(source);
+      // An unreadable record must not hold up the other partitions, or the cleaning.
+      for (const source of group.partitions) await this.#copyOldJobs(source).catch(failureOf);
     }
     await this.#clean();
   }
