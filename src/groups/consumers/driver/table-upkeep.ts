@@ -47,11 +47,12 @@ export class TableUpkeep {
     this.#usage = new TableUsage(deps.observer, "job_ids", () => ({ topic: topic() }));
   }
 
-  /** Wakes the groups whose rows need attention. */
+  /** Wakes the groups whose rows need attention. Call it before a round adds records, which the log does not show yet. */
   sweep(): void {
     const { table, spans } = this.#core.context;
     for (const group of this.#core.all()) {
       if (group.rowCount + group.settled.rangeCount === 0) continue;
+      if (group.pendingRows.size > 0) this.#dropErasedPending(group);
       const isExpired = expireRows(group, 0);
       if (this.#findSuspects(group) || isExpired || group.isStandby) group.wake();
     }
@@ -146,7 +147,7 @@ export class TableUpkeep {
       if (isLetters) removeSpan(source, "settled", { from: 0, to: log.lowestOffset });
       hasSuspects ||= source.suspects.rangeCount > 0;
     }
-    if (group.pendingRows.size > 0) this.#dropErasedPending(group);
+
     return hasSuspects;
   }
 
