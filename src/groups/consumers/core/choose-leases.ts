@@ -24,6 +24,8 @@ import type { GrantValue, RetryPolicy } from "./values.ts";
 
 /** The number of lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
+/** The due retries that join a pass. */
+const PASS_RETRIES_MAX = 20_000;
 
 /** A worker's request for leases. */
 export interface Poll extends GrantValue, RetryPolicy, Throttle {
@@ -191,8 +193,11 @@ export class Offer implements Budget {
    * no lane waits for more than two passes.
    */
   #beginPass(): void {
-    const { pass, unread, ready, retries } = this.#group;
+    const { pass, unread, ready, retries, dueSources } = this.#group;
     if (pass.first !== undefined || unread.first === undefined) return;
+    // Backoff shuffles the retries, so a few of them would share no batch.
+    let left = isRetry(unread.first) ? PASS_RETRIES_MAX : 0;
+    for (const source of [...dueSources]) left -= openDueJobs(source, left);
     const lanes: Lane[] = [];
     for (const { first } of [unread, ready, retries]) {
       for (let lane = first; lane !== undefined; lane = lane.next) lanes.push(lane);

@@ -30,9 +30,9 @@ export function wakeDueJobs(group: Group, countMax: number): number {
 }
 
 /** Makes the partition's earliest due jobs ready. Returns how many. */
-export function openDueJobs({ due, group }: Source): number {
+export function openDueJobs({ due, group }: Source, countMax: number = OPENED_LANES_MAX): number {
   let count = 0;
-  for (; count < OPENED_LANES_MAX && due.size > 0 && hasCapacity(group); count++) {
+  for (; count < countMax && due.size > 0 && hasCapacity(group); count++) {
     const lane = openFor(group, due.first);
     makeReady(lane);
     // A poll decides about probes before it looks for lanes.
