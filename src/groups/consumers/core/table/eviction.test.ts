@@ -56,6 +56,17 @@ test("a full table evicts ended rows, then dead ones, then followed ones, and ne
   assert.match(fixture.states(), /^unknown finished queued/);
 });
 
+test("a job keeps its row, and so its error, until its dead letter is written", () => {
+  const fixture = withRoomFor(0);
+  const followed = fixture.addRow("followed", false).row;
+  fixture.place(append(fixture.group, followed, 0, 7), fixture.records.keys.push(7) - 1);
+  fixture.records.keys.push(8);
+  for (const lease of fixture.lease()) fixture.report(lease, "reject");
+  fixture.handOver();
+  evictExcess(fixture.core.context, 9);
+  assert.equal(fixture.group.rowCount, 2);
+});
+
 for (const [deadCount, expected] of [
   [5, [5, 5]],
   [8, [7, 3]],

@@ -21,6 +21,7 @@ import {
   ADDED_MS,
   CONTENT,
   ERROR,
+  HAS_FAILED,
   HAS_ID,
   HAS_LETTER,
   HAS_NAME,
@@ -98,7 +99,10 @@ function indexIn(map: OffsetMap, offset: number, row: number, by: Direction): vo
 /** Undefined if the row cannot be evicted. It then counts against the shares of its topic and its owner. */
 function evictionHeapOf(group: Group, row: number): RowHeap | undefined {
   const state = group.rows.stateOf(row);
-  if (state === "queued") return group.rows.has(row, HAS_ID) ? undefined : group.followedRows;
+  if (state === "queued") {
+    const isNeeded = group.rows.has(row, HAS_ID) || group.rows.has(row, HAS_FAILED);
+    return isNeeded ? undefined : group.followedRows;
+  }
   if (state === "delayed" || isHeld(state)) return undefined;
   return state === "dead" ? group.deadRows : group.endedRows;
 }

@@ -112,6 +112,8 @@ export const IS_APPENDED: Flag = { at: 1, mask: 32 };
 export const HAS_LETTER: Flag = { at: 107, mask: 1 };
 /** See `../probes.ts`. */
 export const IS_SUSPECT: Flag = { at: 107, mask: 2 };
+/** The job has had an error since it was queued, so its dead letter may need the row. */
+export const HAS_FAILED: Flag = { at: 107, mask: 4 };
 
 const PAGE_BITS = 9;
 const PAGE_ROWS = 1 << PAGE_BITS;

@@ -114,6 +114,10 @@ export function append(group: Group, row: number, partition: number, keyHash: nu
 export function fail(lane: Lane, error: string): void {
   const { group } = lane.source;
   const row = rowFor(lane);
+  const isQueued = group.rows.stateOf(row) === "queued";
+  if (isQueued) indexState(group, row, -1);
+  group.rows.flag(row, field.HAS_FAILED);
+  if (isQueued) indexState(group, row, 1);
   group.context.table.errors.set(row, error);
   group.context.changes.attachedBytes += HELD_RECORD_BYTES + 3 * error.length;
   mark(group, row, REWRITTEN);
@@ -255,7 +259,7 @@ export function end(group: Group, row: number, state: EndedState): void {
 /** A reset makes the job run again from its record. */
 export function replay(group: Group, row: number): void {
   const { rows, context } = group;
-  if (rows.stateOf(row) === "queued" && rows.get(row, field.ERROR) < 0) return;
+  if (rows.stateOf(row) === "queued" && !rows.has(row, field.HAS_FAILED)) return;
   restate(group, row, rows.has(row, field.HAS_NAME) ? "queued" : "free", context.wallMs);
 }
 

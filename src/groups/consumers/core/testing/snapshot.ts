@@ -105,7 +105,8 @@ function checkRow(group: Group, row: number): void {
   }
   assert.equal(group.deadRows.has(row), state === "dead");
   assert.equal(group.endedRows.has(row), state !== "dead" && !field.isUnfinished(state));
-  assert.equal(group.followedRows.has(row), state === "queued" && !rows.has(row, field.HAS_ID));
+  const isNeeded = rows.has(row, field.HAS_ID) || rows.has(row, field.HAS_FAILED);
+  assert.equal(group.followedRows.has(row), state === "queued" && !isNeeded);
 }
 
 /** Returns whether the row is in a heap. */
