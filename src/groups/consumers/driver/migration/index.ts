@@ -58,6 +58,7 @@ export async function convertJobs(
 
 /** Call it once the converted state is stored. Each leader does, because its predecessor may have crashed before. */
 export async function deleteOldRows(deps: Dependencies): Promise<void> {
-  for (const { log } of oldRowLogs(deps))
+  for (const { log } of oldRowLogs(deps)) {
     await deps.deleteBefore(log.highWatermark, log.topic, log.partition);
+  }
 }

@@ -28,9 +28,8 @@ import {
   without,
 } from "#groups/consumers/core";
 import type { Group, Ranges } from "#groups/consumers/core";
-import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
-import { failureOfLetter, isLasting, textOf } from "../dead-letters/dead-letter.ts";
+import { failureOfLetter, textOf } from "../dead-letters/dead-letter.ts";
 import { logOf } from "../gone-heads.ts";
 import { readChunk } from "../read-chunk.ts";
 import * as limits from "../limits.ts";
@@ -39,6 +38,7 @@ import type { RecordCache } from "../record-cache.ts";
 import { claimsOf } from "../dead-letters/redrives.ts";
 import { convertHead } from "./old-lanes.ts";
 import type { OldGroup, OldLane, OldSource } from "./old-state.ts";
+import { UnreadableRecords } from "./unreadable.ts";
 
 /** The earlier releases knew the outcomes of no more letters than this either. */
 const READ_LETTERS_MAX = 500_000;
@@ -91,8 +91,9 @@ export class LetterConversion {
     const group = this.#group;
     if (log !== undefined) {
       useLetters(group, log.topicId);
-      for (const range of within(this.#settled, log.lowestOffset, Infinity))
+      for (const range of within(this.#settled, log.lowestOffset, Infinity)) {
         addSpan(group.dead, "settled", range);
+      }
       await this.#readAll(log, signal);
     }
     for (const source of group.partitions) {
@@ -101,8 +102,9 @@ export class LetterConversion {
     }
     const deadBelow = Math.min(this.#completeFrom, this.#dead?.outcomes?.deadBelow ?? 0);
     for (const [row, letter] of this.#passed) {
-      if (group.dead.rows.get(letter) === row)
+      if (group.dead.rows.get(letter) === row) {
         this.#end(row, letter < deadBelow ? "unknown" : "finished");
+      }
     }
     this.#revive();
   }
@@ -120,10 +122,11 @@ export class LetterConversion {
     for (const { from } of lanes.values()) next = Math.min(next, from);
     this.#completeFrom = next = Math.max(next, log.lowestOffset);
     const options = { readBytes: limits.chunkBytesMax, sender: this.#group.owner };
+    const unreadable = new UnreadableRecords(this.#deps.observer, log);
     while (next < log.stableOffset) {
       signal.throwIfAborted();
       const chunk = await readChunk(this.#cache, log, next, options).catch((caught: unknown) =>
-        this.#skip(caught, next),
+        this.#keepRedriven(next, unreadable.skip(caught, next)),
       );
       if (typeof chunk === "object") {
         for (const offset of chunk.offsets.slice(indexAt(chunk, next))) {
@@ -140,19 +143,30 @@ export class LetterConversion {
     }
   }
 
-  /** Passes letters that are damaged for good, and returns the offset after them. Those that are redriven stay wanted. */
-  #skip(caught: unknown, from: number): number {
-    const error = failureOf(caught);
-    if (!isLasting(error)) throw error;
-    const to = Math.max(from + 1, Number(error.details["to_offset"] ?? 0));
-    const { cursor = 0, redriveTo = 0 } = this.#dead ?? {};
-    const unread = within(
-      this.#old.choice?.redriven ?? this.#settled,
-      Math.max(from, cursor),
-      Math.min(to, redriveTo),
+  /**
+   * Marks the unreadable letters in [`from`, `to`) as wanted if their redrives may not have ended, and returns `to`. A
+   * lane does not list its letters, so this includes all between its first one and the cursor.
+   */
+  #keepRedriven(from: number, to: number): number {
+    const dead = this.#dead;
+    if (dead === undefined) return to;
+    const unfinished = [{ from: dead.cursor, to: dead.redriveTo }];
+    for (const lane of dead.lanes.values()) {
+      const isAlone = lane.hasHead && lane.count === 1;
+      if (lane.count > 0) {
+        unfinished.push(isAlone ? rangeOf(lane.from) : { from: lane.from, to: dead.cursor });
+      }
+    }
+    const cancelled = dead.cancelled.within(from, to);
+    const redriven = without(
+      within(this.#old.choice?.redriven ?? this.#settled, from, to),
+      cancelled,
     );
-    for (const range of without(unread, this.#dead?.cancelled.within(from, to) ?? []))
-      addSpan(this.#group.dead, "wanted", range);
+    for (const open of unfinished) {
+      for (const range of within(redriven, open.from, open.to)) {
+        addSpan(this.#group.dead, "wanted", range);
+      }
+    }
     return to;
   }
 
@@ -190,17 +204,20 @@ export class LetterConversion {
       }
     }
     transitions.bury(group, row, keyHash, failureOfLetter(headers).attempts)(claims);
-    if (standing === "finished") this.#passed.set(row, offset);
-    else if (standing !== "redriven") this.#end(row, standing);
-    else if (lane?.hasHead === true && lane.from === offset && lane.from < lane.leasedTo) {
+    if (standing === "finished") {
+      this.#passed.set(row, offset);
+    } else if (standing !== "redriven") {
+      this.#end(row, standing);
+    } else if (lane?.hasHead === true && lane.from === offset && lane.from < lane.leasedTo) {
       this.#redriven.push({ letter: offset, turn: -1, lane });
       // Unlike the rows of other letters, this one must not be evicted before `#revive`.
       transitions.redrive(group, row, 0);
     } else {
       addSpan(group.dead, "wanted", rangeOf(offset));
       const turn = this.#old.marks.findLastIndex(({ letters }) => includes(letters, offset));
-      if (this.#redriven.length < group.context.table.rowsMax)
+      if (this.#redriven.length < group.context.table.rowsMax) {
         this.#redriven.push({ letter: offset, turn, lane: undefined });
+      }
     }
   }
 
@@ -233,8 +250,8 @@ export class LetterConversion {
     const group = this.#group;
     const source = homeOf(group, row);
     const position = rangeOf(group.rows.get(row, field.OFFSET));
-    if (standing === "dead") return;
-    if (standing === "unknown") return transitions.evict(group, row);
+    if (standing === "unknown") transitions.evict(group, row);
+    if (standing === "dead" || standing === "unknown") return;
     if (standing === "finished") removeSpan(source, "forgotten", position);
     if (standing === "cancelled") addSpan(source, "cancelled", position);
     transitions.end(group, row, standing);

@@ -9,7 +9,13 @@
  * 40 key hash f64 · 48 timestamp f64 · 56 cluster id, padded with spaces to 16 bytes
  * ```
  */
-import { delayedTopicOf, isEmptiedBatch, RecordCursor, sourceIdOfDelayed } from "#base";
+import {
+  batchEndOffset,
+  delayedTopicOf,
+  isEmptiedBatch,
+  RecordCursor,
+  sourceIdOfDelayed,
+} from "#base";
 import type { TopicState } from "#base";
 import {
   field,
@@ -25,6 +31,7 @@ import type { PartitionReader } from "#server/service";
 import { ticketOfPosition } from "../adding/tickets.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { lowestOffsetsOf } from "../start.ts";
+import { UnreadableRecords } from "./unreadable.ts";
 
 const JOB_ROWS_PARTITION = 2;
 const U48 = 6;
@@ -60,21 +67,33 @@ export async function convertRows(
     lowestOffsetsOf(topics, source),
   );
   const cursor = new RecordCursor();
-  const scan = (visit: (key: Buffer, value: Buffer | null) => void): Promise<number> =>
-    scanTopic(
-      log,
-      signal,
-      () => nextTurn(deps),
-      (batch) => {
-        if (isEmptiedBatch(batch)) return;
-        for (cursor.open(batch); cursor.next();) {
-          const [key, value] = [cursor.key(), cursor.value()].map(
-            (bytes) => bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
-          );
-          if (key) visit(key, value ?? null);
-        }
-      },
-    );
+  const unreadable = new UnreadableRecords(deps.observer, log);
+  /** The ends of the ranges that could not be read, by their starts. */
+  const gaps = new Map<number, number>();
+  let gapsEnd = 0;
+  const scan = async (visit: (key: Buffer, value: Buffer | null) => void): Promise<void> => {
+    let next = log.lowestOffset;
+    const onBatch = (batch: Uint8Array): void => {
+      next = batchEndOffset(batch);
+      if (isEmptiedBatch(batch)) return;
+      for (cursor.open(batch); cursor.next();) {
+        const [key, value] = [cursor.key(), cursor.value()].map(
+          (bytes) => bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
+        );
+        if (key) visit(key, value ?? null);
+      }
+    };
+    while (next < log.highWatermark) {
+      try {
+        next = await scanTopic(log, signal, () => nextTurn(deps), onBatch, next);
+      } catch (caught) {
+        const to = gaps.get(next) ?? unreadable.skip(caught, next);
+        gaps.set(next, to);
+        gapsEnd = Math.max(gapsEnd, to);
+        next = to;
+      }
+    }
+  };
   // Only the last record of each key counts. Finding those first takes less memory than keeping the rows.
   const lastOffsets = new Map<string, number>();
   await scan((key, value) => {
@@ -85,6 +104,8 @@ export async function convertRows(
     if (value === null || lastOffsets.get(key.toString("latin1")) !== cursor.offset) return;
     lastOffsets.delete(key.toString("latin1"));
     if (key.length === KEY_BYTES) {
+      // A lost record may have said that this delay has ended. The row would then hold its id without a job.
+      if (value[0] === 0 && cursor.offset < gapsEnd) return;
       const partition =
         value[0] === 1
           ? topics.partition({ topic: source.name, partition: value.readUInt16LE(2) })
@@ -96,6 +117,10 @@ export async function convertRows(
       owner.forgottenIndex = Math.max(owner.forgottenIndex, index);
     }
   });
+  if (gaps.size === 0) return;
+  // Without these marks, a delayed job that has lost its row would be taken for a cancelled one.
+  owner.forgottenAddedMs = core.context.wallMs;
+  owner.forgottenIndex = topics.committedEntry().index;
 }
 
 function convertRow(owner: Group, storedKey: Buffer, value: Buffer): void {
@@ -112,8 +137,9 @@ function convertRow(owner: Group, storedKey: Buffer, value: Buffer): void {
   };
   const isNewest = (flags & 1) !== 0;
   const key = Buffer.from(storedKey);
-  if (!isNewest)
+  if (!isNewest) {
     for (let at = 0; at < U48; at++) key[at] = (key[at] as number) ^ (value[10 + at] as number);
+  }
   // A dead job whose id was reused has a second row, whose ticket comes from its position.
   const isByPosition = ticket === ticketOfPosition({ partition, offset });
   const naming = {
@@ -147,11 +173,12 @@ export function endPassedJobs(group: Group): void {
       if (rows.stateOf(row) !== "queued" || !rows.has(row, field.HAS_NAME)) continue;
       const offset = rows.get(row, field.OFFSET);
       const lane = source.lanes.get(rows.get(row, field.KEY_HASH));
-      if (source.cancelled.has(offset) || (lane && isCancelledIn(lane, offset)))
+      if (source.cancelled.has(offset) || (lane && isCancelledIn(lane, offset))) {
         transitions.end(group, row, "cancelled");
-      else if (!hasFinished(source, rangeOf(offset), rows.get(row, field.KEY_HASH))) continue;
-      else if (source.forgotten.has(offset)) transitions.free(group, row);
-      else transitions.end(group, row, "finished");
+      } else if (hasFinished(source, rangeOf(offset), rows.get(row, field.KEY_HASH))) {
+        if (source.forgotten.has(offset)) transitions.free(group, row);
+        else transitions.end(group, row, "finished");
+      }
     }
   }
 }

@@ -1,0 +1,266 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  CONSUMERS_TOPIC,
+  delayedTopicOf,
+  delayedTopicSettings,
+  encodeBatch,
+  ProglogError,
+} from "#base";
+import type { RecordInput } from "#base";
+import type { Topics } from "#server/service";
+import { keyOf } from "../delays/stored.ts";
+import { addJob, CALLER, die, holderOf, statesOf } from "../testing/jobs.ts";
+import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
+import type { Rig } from "../testing/rig.ts";
+import { type OldGroups, replayOld } from "./old-state.ts";
+
+/** Written by the codec of release 0.9.0. */
+const RECORD =
+  "01020401020100670100740a03000000616e6e00feffffffffffff1f030201d8040412a0060104808080808080801029c801060280c0e285e368100002010077010072e0d403010491031f900302020e9203080206040c0200c3a9100002050e";
+const HOUR_MS = 3_600_000;
+
+function replayed(value: Uint8Array): OldGroups {
+  const groups: OldGroups = new Map();
+  const record = { offset: 0, timestampMs: 0, key: null, value, headers: [] };
+  replayOld(groups, record, { isError: false, shiftMs: 0 });
+  return groups;
+}
+
+test("a record of version 1 has the same meaning", () => {
+  const { value, sources } = replayed(Buffer.from(RECORD, "hex")).get(1) ?? assert.fail();
+  const { id, name, topic, topicId, owner, order, epoch } = value;
+  assert.deepEqual(
+    [id, name, topic, topicId, owner, order, epoch],
+    [1, "g", "t", 5, "ann", "key", 2 ** 53 - 1],
+  );
+  const { cursor, skipped, redriveTopicId, redriveTo, lanes } = sources.get(-1) ?? assert.fail();
+  assert.deepEqual([cursor, skipped, redriveTopicId, redriveTo], [300, 2, 9, 400]);
+  const grant = { worker: "w", requestId: "r", leaseMs: 30_000, isEndless: true };
+  const both = { hasHead: true, cancelledTo: 0, wasPostponed: false };
+  const leased = {
+    ...{ ...both, key: 2 ** 52, from: 100, count: 3, leasedTo: 101, sinceMs: 1_800_000_000_000 },
+    ...{ suspectTo: 0, endedSerial: 0, failures: 0, expiries: 0, expiredProbes: 0 },
+    ...{ notBeforeMs: 0, error: "", isDoomed: false },
+    lease: { serial: 8, from: 100, to: 101, isProbe: false, grant },
+  };
+  const troubled = {
+    ...{ ...both, key: -201, from: 200, count: 1, leasedTo: 201, sinceMs: 7 },
+    ...{ suspectTo: 201, endedSerial: 4, failures: 1, expiries: 3, expiredProbes: 2 },
+    ...{ notBeforeMs: 6, error: "é", isDoomed: true },
+    lease: { serial: 8, from: 200, to: 201, isProbe: true, grant },
+  };
+  assert.deepEqual(JSON.parse(JSON.stringify([...lanes.values()])), [leased, troubled]);
+});
+
+test("an unknown item and a truncated record are rejected", () => {
+  for (const record of [[1, 11], [1, 5, 0], Buffer.from(RECORD, "hex").subarray(0, -1)]) {
+    assert.throws(() => replayed(Uint8Array.from(record)), { code: "UNSUPPORTED_FORMAT" });
+  }
+});
+
+function varints(...numbers: number[]): number[] {
+  return numbers.flatMap((number) => {
+    const bytes: number[] = [];
+    let rest = number < 0 ? -2 * number - 1 : 2 * number;
+    for (; rest > 127; rest = Math.floor(rest / 128)) bytes.push(128 + (rest % 128));
+    return [...bytes, rest];
+  });
+}
+
+function idOf({ topics }: Rig, topic: string): number {
+  return topics.named(topic)?.id ?? 0;
+}
+
+async function append(
+  rig: Rig,
+  topic: string,
+  partition: number,
+  record: RecordInput,
+): Promise<void> {
+  const batch = encodeBatch([record], { nowMs: Math.floor(rig.clock.now()) });
+  const to = { topic, partition, create: topic === CONSUMERS_TOPIC };
+  await rig.topics.appendAll([{ to, batch }], { isChecked: true, isOfServer: true });
+}
+
+/** A lane of one record without a key. With `notBeforeMs`, it has failed once. */
+function oldLane(offset: number, notBeforeMs = 0): number[] {
+  const head = [4, ...varints(-1 - offset), notBeforeMs > 0 ? 5 : 1, ...varints(offset, 1, 1, 1)];
+  return notBeforeMs > 0 ? [...head, ...varints(0, 0, 1, 0, 0, notBeforeMs), 1, 0, 120] : head;
+}
+
+interface OldSources {
+  readonly cursor?: number;
+  readonly lanes?: readonly number[];
+  readonly letters?: {
+    readonly cursor: number;
+    readonly redriveTo: number;
+    readonly lanes: readonly number[];
+  };
+}
+
+/** Stops the driver, and replaces its state with that of a group of release 0.9.0 with the order `key`. */
+async function storeOldGroup(
+  rig: Rig,
+  { cursor = 0, lanes = [], letters }: OldSources,
+): Promise<void> {
+  rig.consumers.close();
+  const text = (name: string): number[] => [name.length, 0, ...Buffer.from(name)];
+  const names = [...text(KEY.group), ...text(KEY.topic)];
+  const items = [1, 1, ...varints(1), ...names, ...varints(idOf(rig, KEY.topic)), 0, 0, 0, 0, 0, 0];
+  items.push(3, ...varints(1, 0, cursor, 0, 0, 0), 1, ...lanes);
+  const outcomes = varints(0, 0, 0, 0);
+  if (letters !== undefined) {
+    const values = varints(1, -1, letters.cursor, 0, idOf(rig, DEAD_TOPIC), letters.redriveTo);
+    items.push(3, ...values, 1, ...letters.lanes);
+    outcomes.push(...outcomes);
+  }
+  const headers = [{ key: "outcomes", value: Uint8Array.from(outcomes) }];
+  await append(rig, CONSUMERS_TOPIC, 0, { value: Uint8Array.from(items), headers });
+  const to = { topic: CONSUMERS_TOPIC, partition: 0 };
+  await rig.replica.retention.removeBefore(to, (rig.topics.partition(to)?.highWatermark ?? 0) - 1);
+}
+
+interface Damage {
+  readonly topic: string;
+  readonly partition?: number;
+  readonly from: number;
+  readonly to: number;
+  readonly error: ProglogError;
+}
+
+/** Starts a leader whose reads of a range fail, and migrates. Resolves with the number of skipped ranges. */
+async function migrateDespite(
+  rig: Rig,
+  { topic, partition = 0, from, to, error }: Damage,
+): Promise<number> {
+  const overriding = <T extends object>(target: T, own: Partial<T>): T =>
+    new Proxy(target, {
+      get(_, name) {
+        const value: unknown = Reflect.get(name in own ? own : target, name);
+        return typeof value === "function" ? (value.bind(target) as unknown) : value;
+      },
+    });
+  const topics = overriding<Topics>(rig.topics, {
+    partition(at) {
+      const log = rig.topics.partition(at);
+      if (log?.topic !== topic || log.partition !== partition) return log;
+      return overriding(log, {
+        readCached: () => undefined,
+        read(offset) {
+          if (offset < from || offset >= to) return log.read(offset, 1);
+          return Promise.reject(error);
+        },
+      });
+    },
+  });
+  await rig.failOver({ topics });
+  await rig.work();
+  await rig.failOver();
+  return rig.events.filter((event) => event === "consumer.migration-incomplete").length;
+}
+
+/** Finishes all jobs that are ready, and resolves with their values. */
+async function runAll(rig: Rig, count: number): Promise<string[]> {
+  const values: string[] = [];
+  while (values.length < count) {
+    const lease = await rig.leaseOne({ waitMs: 30_000 });
+    values.push(textOf(lease.records[0]?.value) ?? "");
+    await rig.report(resultOf(lease));
+  }
+  assert.deepEqual(await rig.lease(), []);
+  return values;
+}
+
+const lost = (to: number): ProglogError =>
+  new ProglogError("DATA_LOSS", "it is damaged", { details: { to_offset: `${to}` } });
+
+test("a retrying job keeps its error and its time, and nothing is stored before the level rises", () =>
+  withRig(async (rig) => {
+    await rig.produce([{ value: Buffer.from("a") }, { value: Buffer.from("b") }, "c"]);
+    await storeOldGroup(rig, {
+      cursor: 2,
+      lanes: oldLane(1, Math.floor(rig.clock.now()) + HOUR_MS),
+    });
+    const refusal = new ProglogError("NOT_LEADER", "a server runs an older release");
+    await rig.failOver({ level: { isReached: () => false, raise: () => Promise.reject(refusal) } });
+    await assert.rejects(rig.work(), refusal);
+    assert.equal(await statesOf(rig), "finished retrying waiting");
+    assert.equal((await rig.read(CONSUMERS_TOPIC)).length, 1);
+
+    await rig.failOver();
+    assert.deepEqual(await runAll(rig, 1), ["c"]);
+    await rig.failOver();
+    const { attempts, error } = await (
+      await rig.consumers.jobs()
+    ).stateOf(KEY, { offset: 1 }, CALLER);
+    assert.deepEqual([attempts, error], [1, "x"]);
+    await rig.pass(HOUR_MS);
+    assert.deepEqual(offsetsOf([await rig.leaseOne({ waitMs: 30_000 })]), [1]);
+  }));
+
+/** Of 40 dead letters, the first four were redriven. Letter 0 has finished, and 1 is in a lane. */
+async function storeOldLetters(rig: Rig): Promise<void> {
+  await rig.produce(Array.from({ length: 40 }, (_, at) => ({ value: Buffer.from(`${at}`) })));
+  for (let left = 40; left > 0; left--) await die(rig);
+  await storeOldGroup(rig, { cursor: 40, letters: { cursor: 2, redriveTo: 4, lanes: oldLane(1) } });
+}
+
+const frozen = new ProglogError("UNAVAILABLE", "it is frozen", { details: { frozen: "true" } });
+
+for (const [kind, error, skips] of [
+  ["damaged", lost(30), 1],
+  ["frozen", frozen, 5],
+] as const) {
+  test(`the jobs of ${kind} dead letters run once those are readable again`, () =>
+    withRig(async (rig) => {
+      await storeOldLetters(rig);
+      assert.equal(await migrateDespite(rig, { topic: DEAD_TOPIC, from: 0, to: 30, error }), skips);
+      assert.deepEqual(await runAll(rig, 3), ["1", "2", "3"]);
+      assert.equal(await rig.consumers.table?.redrive(KEY), 36);
+      assert.equal(new Set(await runAll(rig, 36)).size, 36);
+    }));
+}
+
+test("the migration waits for an archive that is only unreachable", () =>
+  withRig(async (rig) => {
+    await storeOldLetters(rig);
+    const error = new ProglogError("UNAVAILABLE", "the archive does not respond");
+    await assert.rejects(migrateDespite(rig, { topic: DEAD_TOPIC, from: 0, to: 1, error }), error);
+    assert.equal((await rig.read(CONSUMERS_TOPIC)).length, 1);
+  }));
+
+test("damaged id rows free their ids, and their jobs still run", () =>
+  withRig(async (rig) => {
+    const topic = delayedTopicOf(idOf(rig, KEY.topic));
+    const settings = delayedTopicSettings("");
+    await rig.replica.appends.changeTopic({
+      kind: "create",
+      name: topic,
+      partitions: 3,
+      settings,
+      isOfServer: true,
+    });
+    await addJob(rig, "delayed", { delayMs: HOUR_MS });
+    await rig.produce(["released", "kept"]);
+    await storeOldGroup(rig, {});
+    const store = (id: string, stage: number, offset: number): Promise<void> => {
+      const value = Buffer.alloc(72).fill(" ", 56);
+      value.set([stage, 1]);
+      value.writeUIntLE(offset, 4, 6);
+      value.writeUIntLE(7, 10, 6);
+      return append(rig, topic, 2, { key: keyOf(id), value });
+    };
+    await store("released", 0, 0);
+    await store("released", 1, 0);
+    await store("delayed", 0, 0);
+    await store("kept", 1, 1);
+    assert.equal(
+      await migrateDespite(rig, { topic, partition: 2, from: 1, to: 3, error: lost(3) }),
+      1,
+    );
+    assert.equal(await holderOf(rig, "kept"), 1);
+    assert.equal((await addJob(rig, "released")).duplicate, false);
+    await rig.pass(HOUR_MS);
+    assert.deepEqual((await runAll(rig, 4)).sort(), ["job", "job", "kept", "released"]);
+  }));
