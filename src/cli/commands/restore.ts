@@ -1,7 +1,8 @@
 import { Option } from "commander";
 import type { Command } from "commander";
 import { shellWord } from "#base";
-import { restoreDataDirectory } from "#agent";
+import { checkMigration, restoreDataDirectory } from "#agent";
+import type { MigratedGroup } from "#agent";
 import { pointText } from "#storage/archive";
 import type { RestoreTarget } from "#storage/archive";
 import { letHeapGrow } from "#memory";
@@ -17,6 +18,7 @@ import type { StoreChoice } from "../archive/archive-work.ts";
 import { lossLines } from "../archive/losses.ts";
 import { moment, wholeNumber } from "../client-options.ts";
 import { notice } from "../output/notice.ts";
+import { table } from "../output/table.ts";
 import { sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
@@ -29,6 +31,7 @@ interface RestoreOptions extends StoreChoice {
   readonly force?: boolean;
   readonly allowLostErasures?: boolean;
   readonly allowLostPacks?: boolean;
+  readonly checkMigration?: boolean;
 }
 
 const REUSED_OFFSETS =
@@ -73,6 +76,12 @@ export function define(command: Command, run: Run): void {
     .option(
       "--allow-lost-packs",
       "with --take-over: restore past missing, damaged or frozen archive files (packs), and print the offsets of their records",
+    )
+    .addOption(
+      new Option(
+        "--check-migration",
+        "then convert the jobs of an earlier release in memory, and print each group's counts or why the migration would fail",
+      ).conflicts("takeOver"),
     )
     .addHelpText(
       "after",
@@ -123,6 +132,11 @@ async function restore(context: Context, location: string, options: RestoreOptio
       onProgress: ({ doneBytes, totalBytes }) => show(doneBytes / totalBytes, doneBytes),
     }),
   );
+  if (options.checkMigration === true) {
+    const check = () => checkMigration(dataDir, { signal, observer: terminal.observer(json) });
+    printCheck(context, await withProgress(context, "The restore is complete", check));
+    return;
+  }
   const { clusterId, losses, givenUp, lacksSchemas } = restored;
   notice(context, REUSED_OFFSETS);
   if (json) {
@@ -160,4 +174,15 @@ async function restore(context: Context, location: string, options: RestoreOptio
   }
   out.line("then add other servers with empty directories, and restart the clients");
   if (!takeOver) out.line("use a new location for the new cluster's backups and archive");
+}
+
+function printCheck({ out, json }: Context, groups: readonly MigratedGroup[]): void {
+  if (json) {
+    out.json({ groups });
+    return;
+  }
+  const columns = ["group", "topic", "waiting", "delayed", "active", "retrying", "dead"] as const;
+  const rows = groups.map((group) => columns.map((name) => String(group[name])));
+  if (rows.length > 0) out.line(table([columns, ...rows]));
+  out.line("the jobs can be migrated; the result was not stored");
 }
