@@ -51,7 +51,12 @@ function countsInGroup(
     counts.waiting += countOutside(topics, log, { from: 0, to: log.stableOffset });
   }
   if (group === undefined) return counts;
-  counts.waiting += group.wanted.sizeIn(0, Infinity);
+  const letters = group.wanted.rangeCount === 0 ? undefined : logOf(topics, group.dead);
+  if (letters !== undefined) {
+    const all = { from: 0, to: group.wanted.end };
+    counts.waiting +=
+      countOutside(topics, letters, all) - countOutside(topics, letters, all, group.wanted);
+  }
   if (groups.deadTopics.rejection(group) === undefined) counts.dead = deadRecordsOf(topics, group);
   return counts;
 }
