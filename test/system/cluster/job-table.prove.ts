@@ -218,7 +218,7 @@ async function growth(stage: Stage): Promise<Figures> {
   const few: Jobs = await client.queue("few");
   await mix(few, 100_000);
   const before = await callTimes(few, 100_000);
-  await few.delete();
+  await client.deleteTopic("few");
   const many: Jobs = await client.queue("many");
   await mix(many, 1_000_000);
   const after = await callTimes(many, 1_000_000);

@@ -124,3 +124,16 @@ test("a step of the wall clock does not change when a retry is due", () => {
   };
   assert.deepEqual([leasesAfter(1), leasesAfter(LONGEST_BACKOFF_MS)], [0, 1]);
 });
+
+test("after a cache miss, all due retries run in offset order, so that each batch is read once", () => {
+  const fixture = new Fixture("none");
+  fixture.records.keys = new Array<number>(1_000).fill(1);
+  for (let round = 0; round < 10; round++) failAll(fixture);
+  fixture.pass(LONGEST_BACKOFF_MS);
+  fixture.records.isInMemory = () => false;
+  assert.deepEqual(fixture.lease(), []);
+  fixture.records.isInMemory = () => true;
+  const offsets = fixture.lease({ maxLeases: 100 }).map(({ from }) => from);
+  assert.deepEqual(offsets, [...offsets.keys()]);
+  assert.equal(offsets.length, 100);
+});
