@@ -207,3 +207,29 @@ for (const [owner, holder, prepare] of [
       assert.equal(await holderOf(rig, "nightly"), holder);
     }));
 }
+
+test("a queue's group is really deleted while its topic has another one, which takes the ids", () =>
+  withRig(async (rig) => {
+    for (const group of [KEY.group, "audit", "second"]) {
+      await rig.work({ group, settings: { queue: group !== "audit" } });
+    }
+    await addJob(rig, "a");
+    await rig.consumers.table?.delete(KEY);
+    assert.equal((await rig.consumers.jobs()).groupOf(KEY), undefined);
+    await finish(rig, 1, "audit");
+    assert.equal(await holderOf(rig, "a"), 0);
+    await finish(rig, 1, "second");
+    assert.equal(await holderOf(rig, "a"), undefined);
+  }));
+
+test("the owner holds an id in a partition that it has not read yet", () =>
+  withRig(async (rig) => {
+    await addJob(rig, "first");
+    await finish(rig);
+    await rig.replica.appends.changeTopic({ kind: "set", name: KEY.topic, partitions: 2 });
+    const job = await addJob(rig, "a", { partition: 1 });
+    await rig.failOver();
+    assert.deepEqual(await addJob(rig, "a"), { ...job, duplicate: true });
+    await finish(rig);
+    assert.equal(await statesOfIds(rig, "a"), "finished");
+  }));

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HELD_TOPIC } from "#base";
+import { HELD_TOPIC, ProglogError } from "#base";
 import type { Lease, TopicSettings } from "#base";
 import { findPartition } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -244,3 +244,43 @@ for (const when of ["while its job waits", "after its job has finished", "before
       assert.deepEqual(await heldValues(rig), ["kept"]);
     }));
 }
+
+test("a copied job survives a reset to the start, but not a client's deletion of its record", () =>
+  withRig(async (rig) => {
+    await copyFirst(rig);
+    await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 8 }] });
+    await rig.consumers.dropCopies(KEY.topic, new Map([[0, 0]]));
+    assert.match(await statesOf(rig), /^retrying /);
+    await rig.consumers.dropCopies(KEY.topic, new Map([[0, 1]]));
+    await rig.failOver();
+    assert.match(await statesOf(rig), /^cancelled /);
+    assert.equal(rig.summary.lagRecords, 0);
+  }));
+
+test("an unreadable record does not stop the cleaning of the held topic", (t) =>
+  withRig(async (rig) => {
+    await holdFirst(rig);
+    await rig.produce(["flaky"]);
+    for (let count = 0; count < 10; count++) await fail(rig, `error ${count}`, 0);
+    await finish(rig);
+    const lost = new ProglogError("DATA_LOSS", "the record is damaged");
+    t.mock.method(findPartition(rig.topics, ORDERS), "read", () => Promise.reject(lost));
+    rig.consumers.close();
+    rig.clock.advance(60_000);
+    await rig.failOver();
+    await rig.until(() => heldLog(rig).lowestOffset > 10, 100);
+    assert.deepEqual([await heldValues(rig), committedOf(rig)], [["broken"], 0]);
+  }));
+
+test("after a failed append, errors are stored at the right offsets", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    await fail(rig, "of a");
+    const failure = resultOf(await rig.leaseOne(), "fail", { error: "of b", delayMs: HOUR_MS });
+    const error = new ProglogError("UNAVAILABLE", "no quorum");
+    t.mock.method(rig.topics, "appendAll", () => Promise.reject(error), { times: 1 });
+    await assert.rejects(rig.report(failure), { code: "UNAVAILABLE" });
+    rig.clock.advance(1_000);
+    assert.deepEqual(await rig.report(failure), []);
+    assert.deepEqual([await errorOf(rig, 0), await errorOf(rig, 1)], ["of a", "of b"]);
+  }));
