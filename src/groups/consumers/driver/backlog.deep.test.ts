@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC } from "#base";
+import { LANE_LIMITS } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
-import * as consumerLimits from "../core/limits.ts";
+import { findPartition } from "#server/service";
+import { stateRewriteEveryBytes, storedRowBytes } from "./limits.ts";
+import { addJobs, finish, withRoomFor } from "./testing/jobs.ts";
 import { bytes, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 
 const POLL = { waitMs: 30_000 };
@@ -26,23 +29,42 @@ test("a million records behind a stuck key delay no other key, and need no state
     assert.deepEqual(offsetsOf(await rig.lease(POLL)), [1]);
   }));
 
-test("at the limit of lanes new keys wait, also with the next leader", () =>
+for (const [recordsPerKey, outcome] of [
+  [1, "run"],
+  [2, "wait"],
+] as const) {
+  test(`behind the most retrying keys with ${recordsPerKey} records each, new keys ${outcome}, also with the next leader`, () =>
+    withRig(async (rig) => {
+      const { groupLanesMax } = LANE_LIMITS;
+      await rig.failOver({ laneLimits: LANE_LIMITS });
+      const length = recordsPerKey * groupLanesMax;
+      await rig.produce(Array.from({ length }, (_, at) => `${Math.floor(at / recordsPerKey)}`));
+      const fields = { delayMs: 60_000, error: "x".repeat(300) };
+      for (let failed = 0; failed < groupLanesMax;) {
+        const leases = await rig.lease({ maxLeases: 1_000, waitMs: 30_000 });
+        await rig.report(...leases.map((lease) => resultOf(lease, "fail", fields)));
+        failed += leases.length;
+      }
+      await rig.produce(["new"]);
+      await rig.failOver({ laneLimits: LANE_LIMITS });
+      assert.deepEqual(
+        [offsetsOf(await rig.lease()), rig.summary.waitingLanes],
+        [outcome === "run" ? [length] : [], groupLanesMax],
+      );
+    }));
+}
+
+test("the state is rewritten once its changes have outgrown it", () =>
   withRig(async (rig) => {
-    await rig.produce(
-      Array.from({ length: consumerLimits.groupLanesMax + 1 }, (_, at) => `key ${at}`),
-    );
-    const fields = { delayMs: 60_000, error: "x".repeat(300) };
-    for (let failed = 0; failed < consumerLimits.groupLanesMax;) {
-      const leases = await rig.lease({ maxLeases: 1_000, waitMs: 30_000 });
-      await rig.report(...leases.map((lease) => resultOf(lease, "fail", fields)));
-      failed += leases.length;
+    await rig.failOver(withRoomFor(2_048));
+    await rig.work();
+    const state = findPartition(rig.topics, { topic: CONSUMERS_TOPIC, partition: 0 });
+    for (let round = 0; state.lowestOffset === 0; round++) {
+      assert.ok(
+        1_000 * round * storedRowBytes < 2 * stateRewriteEveryBytes,
+        "a rewrite is overdue",
+      );
+      await addJobs(rig, `${round}-`, 1_000);
+      await finish(rig, 1_000);
     }
-    // The failures are more than the growth after which the state is rewritten.
-    const state = rig.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
-    await rig.until(() => (state?.lowestOffset ?? 0) > 0);
-    await rig.failOver();
-    assert.deepEqual(
-      [await rig.lease(), rig.summary.waitingLanes],
-      [[], consumerLimits.groupLanesMax],
-    );
   }));

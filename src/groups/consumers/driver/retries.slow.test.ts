@@ -57,13 +57,18 @@ for (const [partitions, maxLeases] of [
 
 test("in a large group, neighbouring records are due together, and others are not", () =>
   withRig(async (rig) => {
-    const count = consumerLimits.ownJitterJobsMax + consumerLimits.sharedJitterOffsets;
+    const ownBelow = consumerLimits.ownJitterJobsMax + consumerLimits.sharedJitterOffsets;
+    const count = ownBelow + 32 * consumerLimits.sharedJitterOffsets;
     await rig.produce(new Array(count).fill({ value: null }));
     await failAll(rig, count);
     await rig.pass(8_500);
-    const due = offsetsOf(await rig.lease({ maxLeases: 1_000, waitMs: 30_000 }));
+    const due: number[] = [];
+    for (let leases; (leases = await rig.lease({ maxLeases: 1_000 })).length > 0;) {
+      due.push(...offsetsOf(leases).filter((offset) => offset >= ownBelow));
+    }
     const runs = new Set(
       due.map((offset) => Math.floor(offset / consumerLimits.sharedJitterOffsets)),
     );
+    assert.ok(runs.size > 0 && runs.size < 32);
     assert.equal(due.length, runs.size * consumerLimits.sharedJitterOffsets);
   }));
