@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC, ProglogError } from "#base";
 import * as limits from "./limits.ts";
+import { released } from "./testing/delays.ts";
 import { addJob, statesOfIds } from "./testing/jobs.ts";
 import { KEY, offsetsOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
@@ -58,19 +59,21 @@ test("while the level cannot rise, calls are rejected and no record is written",
 test("a leader with stored jobs serves lookups, and keeps asking for the level", (t) =>
   withRig(async (rig) => {
     await addJob(rig, "a");
-    await rig.work();
+    await addJob(rig, "due", { delayMs: 5 });
+    await rig.leaseOne({ settings: { leaseMs: 1_000 } });
     const appends = t.mock.method(rig.topics, "appendAll");
     const level = await belowLevel(rig);
-    await rig.until(() => level.raises > 2, limits.levelRetryMs);
+    await rig.until(() => level.raises > 8, limits.levelRetryMs);
     const pause = (await rig.consumers.loaded()).change({ ...KEY, paused: true });
     rig.clock.advance(limits.levelRetryMs);
     await assert.rejects(pause, /too old/);
     assert.deepEqual(
       [await statesOfIds(rig, "a"), await rig.consumers.rewrite()],
-      ["waiting", false],
+      ["active", false],
     );
     assert.equal(appends.mock.callCount(), 0);
     level.mayRise = true;
     await rig.until(() => level.hasRisen, limits.levelRetryMs);
-    assert.deepEqual(offsetsOf(await rig.lease()), [0]);
+    await released(rig, 2);
+    assert.deepEqual(offsetsOf(await rig.lease()), [0, 1]);
   }));

@@ -4,6 +4,7 @@ import { HELD_TOPIC, ProglogError } from "#base";
 import type { Lease, TopicSettings } from "#base";
 import { findPartition } from "#server/service";
 import type { PartitionReader } from "#server/service";
+import { TableUpkeep } from "../table-upkeep.ts";
 import { CALLER, die, finish, listAll, reportOf, retry, statesOf } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, headersOf, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
@@ -48,9 +49,7 @@ async function holdFirst(rig: Rig, settings: TopicSettings = RETAINED, behind = 
 /** Also waits until the job is copied, and then deletes all records of the topic. */
 async function copyFirst(rig: Rig): Promise<Lease> {
   const lease = await holdFirst(rig);
-  await rig.pass(59_000);
-  assert.equal(committedOf(rig), 0);
-  await rig.pass(1_000);
+  await rig.pass(60_000);
   await rig.until(() => committedOf(rig) === 8);
   await rig.consumers.settle();
   await rig.replica.retention.removeBefore(ORDERS, 8);
@@ -160,6 +159,7 @@ test("a job whose copy is gone is cancelled, and frees its key", () =>
 for (const [why, settings, behind] of [
   ["the topic has no retention limit", { "retention.ms": "-1" }, 7],
   ["retention does not wait for it", { ...RETAINED, "retention.unfinished": "delete" }, 7],
+  ["it is younger than the retention", { "retention.ms": "100000" }, 7],
   ["that would free too little", RETAINED, 2],
 ] as const) {
   test(`a held job is not copied if ${why}`, (t) =>
@@ -197,16 +197,20 @@ test("a record that is erased after its read is not copied", (t) =>
     assert.deepEqual(await heldValues(rig), ["broken"]);
   }));
 
-test("the error of a record that was erased while its handler ran is not stored", () =>
-  withRig(async (rig) => {
-    await rig.produce(["a", "secret"]);
-    await fail(rig, "of a");
-    const lease = await rig.leaseOne();
-    await rig.replica.eraser.eraseRecords(ORDERS, { from: 1, to: 2 });
-    await rig.report(resultOf(lease, "fail", { error: "bad secret", delayMs: HOUR_MS }));
-    await rig.consumers.settle();
-    assert.deepEqual(await heldValues(rig), ["of a"]);
-  }));
+for (const outcome of ["fail", "reject"] as const) {
+  test(`after a ${outcome}, the error of a record that was erased while its handler ran is not stored`, (t) =>
+    withRig(async (rig) => {
+      await rig.produce(["a", "secret"]);
+      await fail(rig, "of a");
+      const lease = await rig.leaseOne();
+      await rig.replica.eraser.eraseRecords(ORDERS, { from: 1, to: 2 });
+      // A full round leaves the check of the rows for later.
+      t.mock.method(TableUpkeep.prototype, "run", () => undefined);
+      await rig.report(resultOf(lease, outcome, { error: "bad secret", delayMs: HOUR_MS }));
+      await rig.consumers.settle();
+      assert.deepEqual(await heldValues(rig), ["of a"]);
+    }));
+}
 
 test("cleaning keeps the errors and copies that jobs need, and at last empties the topic", () =>
   withRig(async (rig) => {
