@@ -41,3 +41,12 @@ test("an offset map agrees with a Map while its chunks split, merge and disappea
   plain.clear();
   compare();
 });
+
+test("a chunk that takes over its neighbour's items forgets its cached sum", () => {
+  const map = new OffsetMap();
+  for (let offset = 1; offset <= OFFSETS; offset++) map.set(offset, offset - 1);
+  for (let offset = 1; offset <= OFFSETS; offset++) {
+    if (offset % 10 > 0) map.delete(offset);
+    assert.equal(map.differenceBelow(Infinity), map.size);
+  }
+});

@@ -61,6 +61,14 @@ test("a reset to the end skips the unfinished jobs, and keeps outcomes and redri
   assert.equal(fixture.runAll(), "L1");
 });
 
+test("a job that was skipped and then replayed reports its success", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [1, 2];
+  fixture.reset([2]);
+  fixture.reset([1]);
+  assert.deepEqual([fixture.runAll(), fixture.states()], ["r1", "unknown finished"]);
+});
+
 test("a change of the order restarts at the first unfinished job, and keeps cancellations", () => {
   const fixture = withAllStates();
   fixture.reset([], "partition");

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { below, chance, seededRandom } from "#base";
-import type { ConsumerOrder, Random, WorkOutcome } from "#base";
+import type { ConsumerOrder, GroupRange, Random, WorkOutcome } from "#base";
 import { cancel, cancelRow } from "../cancel.ts";
 import type { Offered } from "../choose-leases.ts";
 import { rewrite } from "../entries.ts";
@@ -37,7 +37,7 @@ interface Job {
   readonly id: string | undefined;
   /** For a redriven job: the letter that it runs from, its place, and its number among all redriven jobs. */
   readonly redrive?: { readonly letter: number; readonly place: number; readonly turn: number };
-  /** A change of the order can put a job that has started before one with an earlier turn. */
+  /** A redriven job that has started does not wait for a cursor that a reset moves back, or for a new order. */
   isUnordered?: boolean;
   /** Whether a handler has succeeded. If its result was late, the group may have rejected it. */
   isHandled?: boolean;
@@ -147,7 +147,7 @@ export class Model {
     const fixture = this.#fixture;
     const partition = below(random, 2);
     const kind = below(random, 100);
-    if (kind < 10) for (let count = below(random, 8); count > 0; count--) this.#add(partition);
+    if (kind < 8) for (let count = below(random, 7); count > 0; count--) this.#add(partition);
     else if (kind < 36) this.#lease();
     else if (kind < 72) this.#reportAny();
     else if (kind < 81) fixture.pass(below(random, chance(random, 0.2) ? 2_500 : 700));
@@ -157,13 +157,13 @@ export class Model {
     else if (kind >= 91 && this.#hasOperator) this.#operate(partition);
   }
 
-  #add(partition: number): void {
+  #add(partition: number, chosenKey?: number): void {
     const random = this.#random;
     const fixture = this.#fixture;
     const records = fixture.partitions[partition] as ArrayRecords;
     if (this.#hasGaps && chance(random, 0.4)) records.addGap(1 + below(random, 5));
     const position = records.end;
-    const key = chance(random, 0.1) ? NO_KEY : below(random, 4);
+    const key = chosenKey ?? (chance(random, 0.1) ? NO_KEY : below(random, 4));
     const id = this.#hasIds && chance(random, 0.7) ? `id${below(random, 12)}` : undefined;
     // A producer can set the header of an id that is held. Such a record has no row.
     if (id !== undefined && this.#holderOf(id) === NO_ROW) fixture.addJob(id, key, partition);
@@ -205,13 +205,21 @@ export class Model {
     const fixture = this.#fixture;
     const { group } = fixture;
     const kind = below(random, 12);
-    const from = below(random, fixture.letters.end + 1);
+    const from = chance(random, 0.7) ? group.settled.skip(0) : below(random, fixture.letters.end);
     const letters = [{ from, to: from + 1 + below(random, 4) }];
-    if (kind < 5) fixture.settle({ redrive: letters });
+    if (kind < 5) this.#redrive(letters);
     else if (kind < 6) fixture.settle({ discard: letters });
     else if (kind < 10) this.#cancel();
     else if (kind < 11) this.#reset(partition);
     else for (const row of group.partitions[partition]?.held.values() ?? []) hasten(group, row);
+  }
+
+  /** A record with the job's key often follows, so that the two compete for the same place. */
+  #redrive(letters: readonly GroupRange[]): void {
+    this.#fixture.settle({ redrive: letters });
+    this.#commit();
+    const died = this.#died[letters[0]?.from ?? 0];
+    if (died !== undefined && chance(this.#random, 0.5)) this.#add(died.partition, died.key);
   }
 
   #cancel(): void {
@@ -248,7 +256,9 @@ export class Model {
     for (const [partition, cursor] of cursors.entries()) {
       if (cursor !== undefined) this.#move(partition, cursor, partition === chosen);
     }
-    if (isReordered) for (const job of this.#redriven.values()) job.isUnordered = true;
+    for (const job of this.#running.flatMap(({ jobs }) => jobs)) {
+      if (job.redrive !== undefined) job.isUnordered = true;
+    }
     fixture.reset(
       cursors.map((cursor, partition) => (partition === chosen ? cursor : undefined)),
       order,
@@ -328,7 +338,13 @@ export class Model {
     const outcome = OUTCOMES[below(random, OUTCOMES.length)] as WorkOutcome;
     const at = running.next + below(random, running.jobs.length - running.next);
     // A delay postpones a released job, and makes an extension the last one.
-    this.#report(running, outcome, at, chance(random, 0.4) ? below(random, 900) : undefined);
+    const delayMs = chance(random, 0.5) ? below(random, 900) : undefined;
+    this.#report(running, outcome, at, delayMs);
+    if (outcome !== "extend" || delayMs === undefined || chance(random, 0.5)) return;
+    // The handlers of the abandoned lease return after all.
+    this.#commit();
+    this.#fixture.pass(delayMs);
+    this.#report(running, "done", running.jobs.length - 1);
   }
 
   #report(running: Running, outcome: WorkOutcome, at: number, delayMs?: number): void {
