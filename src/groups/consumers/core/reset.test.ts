@@ -126,7 +126,7 @@ test("a group that loses the ids to a queue keeps its held and dead jobs", () =>
   assert.equal(fixture.runAll(), "r3 r5 r6 L1 L0");
 });
 
-test("an id is forgotten if the heir has a row of its own for the job", () => {
+test("the heir gives the id to its own row for the job", () => {
   const fixture = new Fixture("key");
   const queue = createGroup(fixture, "queue");
   fixture.core.markQueue(queue);
@@ -135,7 +135,10 @@ test("an id is forgotten if the heir has a row of its own for the job", () => {
   fixture.report(fixture.lease()[0] ?? assert.fail(), "fail");
   fixture.core.delete(queue, [0]);
   fixture.handOver();
-  assert.deepEqual([statesOfIds(fixture, "ab"), fixture.states()], ["- queued", "retrying queued"]);
+  assert.deepEqual(
+    [statesOfIds(fixture, "ab"), fixture.states()],
+    ["retrying queued", "retrying queued"],
+  );
 });
 
 test("the deletion of a topic frees all rows and spans", () => {
