@@ -1,6 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { asTransactional, CONSUMERS_TOPIC, encodeBatch, PRIORITIES_ENABLED, PRIORITY_PARTITIONS } from "#base";
+import {
+  asTransactional,
+  CONSUMERS_TOPIC,
+  encodeBatch,
+  PRIORITIES_ENABLED,
+  PRIORITY_PARTITIONS,
+} from "#base";
 import type { Lease, WorkRequest } from "#base";
 import { findPartition } from "#server/service";
 import { isPending, startFixture } from "../../../cluster/replica/testing/harness.ts";

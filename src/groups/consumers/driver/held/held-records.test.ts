@@ -131,7 +131,7 @@ test("a job dies from its copy, and can be redriven", () =>
 test("a reset to the start keeps a job that exists only as a copy", () =>
   withRig(async (rig) => {
     await copyFirst(rig);
-    await rig.consumers.table?.change({ ...KEY, reset: { to: "start" } });
+    await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 8 }] });
     await rig.pass(HOUR_MS);
     assert.equal(textOf((await rig.leaseOne({ waitMs: 30_000 })).records[0]?.value), "held");
   }));
