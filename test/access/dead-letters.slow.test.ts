@@ -143,6 +143,9 @@ test("dead letters belong to their source", async (t) => {
 
   await t.test("without the line, the letters are readable", async () => {
     for (const file of policyFiles) writeFileSync(file, POLICY.replace(/.*salaries.*deny\n/, ""));
-    await untilHas(analyst, "salaries.payroll.dead.audit.dead", "91,000");
+    await untilHas(analyst, "salaries.own.dead", "91,000");
+    // Recreating their source has deleted the earlier letters of this topic.
+    await giveUp(root, "salaries.payroll.dead", "audit");
+    await untilHas(analyst, "salaries.payroll.dead.audit.dead", "a client's");
   });
 });

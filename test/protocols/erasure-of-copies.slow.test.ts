@@ -14,6 +14,7 @@ import {
 import type { RecordInput } from "../../src/base/index.ts";
 import { copiesWaitMsMax } from "../../src/agent/erasure/limits.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import { HeldCleaner } from "../../src/groups/consumers/driver/held/held-cleaner.ts";
 import { Consumers } from "../../src/groups/consumers/driver/index.ts";
 import { until } from "../support/cluster.ts";
 import { compressed } from "../support/compressed.ts";
@@ -22,7 +23,11 @@ import { startServer } from "../support/server.ts";
 const TOPIC = "people";
 const LETTERS = "people.mail.dead";
 
+const withoutAnn = (text: string): string => (/^ann$|use ann/.test(text) ? "-" : text);
+
 async function sceneOf(t: TestContext) {
+  // No job points at the records of `hold`, so the cleaner would delete them.
+  t.mock.method(HeldCleaner.prototype, "sweep", () => undefined);
   const agent = await startServer(t, { fsync: "relaxed" });
   const { replica } = agent;
   const client = connect(agent.rpcAddress);
@@ -99,10 +104,9 @@ test("an erasure by offset covers the letters in every group, after redrives, an
   assert.deepEqual(await read(LETTERS), ["ann", "ann", "bob"]);
   await removeBefore(LETTERS, 1);
   // An error is not stored if its letter is written in the same entry, so the number varies.
-  const errorsOf = async (name: string): Promise<number> =>
-    (await read(CONSUMERS_TOPIC)).filter((text) => text.includes(`use ${name}`)).length;
-  const others = await errorsOf("bob");
-  assert.ok((await errorsOf("ann")) > 0);
+  const errors = await read(HELD_TOPIC);
+  assert.ok(errors.filter((text) => text.includes("use ann")).length > 1);
+  assert.doesNotMatch((await read(CONSUMERS_TOPIC)).join(), /cannot use/);
 
   await erase(0);
   assert.deepEqual(await read(LETTERS), ["-", "bob"]);
@@ -112,8 +116,7 @@ test("an erasure by offset covers the letters in every group, after redrives, an
   );
   assert.deepEqual(await read("people.post.dead"), ["-", "bob"]);
   assert.deepEqual((await read(`${LETTERS}.audit.dead`)).sort(), ["-", "-", "bob"]);
-  assert.deepEqual(await read(HELD_TOPIC), ["-"]);
-  assert.deepEqual([await errorsOf("ann"), await errorsOf("bob")], [0, others]);
+  assert.deepEqual(await read(HELD_TOPIC), errors.map(withoutAnn));
 });
 
 test("an erasure by offset covers every version of the delayed record, and no other job with its id", async (t) => {
@@ -181,8 +184,9 @@ test("an erasure by offset covers the held copy of a redriven job whose letter i
   }
   await removeBefore(LETTERS, 2);
   t.mock.method(replica.log.entries.committed, "removedBatches", async function* () {});
+  const held = await read(HELD_TOPIC);
   await erase(0);
-  assert.deepEqual((await read(HELD_TOPIC)).sort(), ["-", "-", "bob", "cannot use bob"]);
+  assert.deepEqual(await read(HELD_TOPIC), held.map(withoutAnn));
 });
 
 test("an erasure by key covers the held copies in its topic and their errors, even without the original", async (t) => {

@@ -114,7 +114,7 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
       assert.ok(before.has(`${way} ${name}`), `${way} ${name}`);
     }
   }
-  assert.ok(before.has("kafka Fetch __proglog_consumers"));
+  assert.ok(before.has("kafka Fetch __proglog_held"));
 
   const erased = await eraseKey(agent);
   assert.deepEqual(erased, { records: 2, deadLetters: 2, removedRecords: 1, incomplete: [] });

@@ -249,7 +249,7 @@ export const GROUPS: Readonly<Record<string, Resource>> = {
     },
   },
   "reads of the keys that a group's description shows": {
-    sources: ["groups/consumers/driver/lane-keys.ts"],
+    sources: ["groups/consumers/driver/admin/lane-keys.ts"],
     run: () => {
       const topics = { named: () => ({}), partition: () => ({ lowestOffset: 0 }) };
       const load = mock.fn(never);
