@@ -97,14 +97,9 @@ export class LogEvents {
   #held(batch: Uint8Array): void {
     const prefix = `${this.#topics.named(this.topic)?.id}/`;
     for (const { key, value, headers } of decodeBatch(batch)) {
+      const position = Buffer.from(key ?? []).toString();
       // An error has the same key as a copy, but no headers.
-      if (
-        headers.length === 0 ||
-        !Buffer.from(key ?? [])
-          .toString()
-          .startsWith(prefix)
-      )
-        continue;
+      if (headers.length === 0 || !position.startsWith(prefix)) continue;
       const order = orderIn(value);
       const text = `${JSON.stringify(order)} is copied`;
       this.#events.push({

@@ -229,8 +229,9 @@ export function reset(model: Model, group: Group, partition: number, offset: num
         in: { ...job.in, [group]: { ...WAITING, oldLetters: lettersOf(job, group) } },
       };
     }
-    if (queued.includes(job))
+    if (queued.includes(job)) {
       return withProgress(job, group, { state: "skipped", isAsleep: false });
+    }
     // The lane of a key can begin before its first record.
     const isPassed = queued.some((other) => group === "key" || other.offset < job.offset);
     return progress.state === "finished" && isPassed

@@ -177,7 +177,6 @@ export class QueueChecker {
     for (const { value, sources } of this.#workers.groups.values()) {
       const isDeadTopic = of.topic.name === `${value.topic}.${value.name}.dead`;
       if (!isDeadTopic && value.topicId !== of.topicId) continue;
-      if (value.isStandby === true) continue;
       const partition = isDeadTopic ? DEAD_LETTERS : of.partition;
       const source = sources.get(partition);
       const held = this.#held.filter(
