@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -195,21 +196,21 @@ async function callTimes(jobs: Jobs, count: number): Promise<Record<string, numb
 
 /** The time from `stop` until a job starts. The worker is connected before, and takes one job at a time. */
 async function nextJobMs(jobs: Jobs, stop: () => Promise<unknown>): Promise<number> {
-  let started = Promise.withResolvers<void>();
-  const stopped = Promise.withResolvers<void>();
+  const events = new EventEmitter();
+  const [first, stopped] = [once(events, "started"), once(events, "stopped")];
   await using _worker = jobs.work(
     async () => {
-      started.resolve();
-      await stopped.promise;
+      events.emit("started");
+      await stopped;
     },
     { concurrency: 1, onError: () => undefined },
   );
-  await started.promise;
-  started = Promise.withResolvers<void>();
+  await first;
+  const next = once(events, "started");
   const startMs = performance.now();
   await stop();
-  stopped.resolve();
-  await started.promise;
+  events.emit("stopped");
+  await next;
   return Math.round(performance.now() - startMs);
 }
 

@@ -1,5 +1,5 @@
 /** Finds the job that a `jobId` or the receipt of a delayed append refers to. */
-import { encodeReceipt, hasCompactPolicy, type ScheduleChange, type TopicState } from "#base";
+import { encodeReceipt } from "#base";
 import type { RecordInput } from "#base";
 import type { WorkCaller } from "#server/service";
 import type { DelayedTopic } from "../delays/delayed-topic.ts";
@@ -9,22 +9,9 @@ import { decodePending, keyOf } from "../delays/stored.ts";
 import type { Pending } from "../delays/stored.ts";
 import { decodeDelayReceipt, jobIdOf, nameOfPending, receiptOf } from "./tickets.ts";
 import type { DelayReceipt, JobName } from "./tickets.ts";
-import {
-  field,
-  homeOf,
-  isRunning,
-  newestWith,
-  NO_ROW,
-  positionOf,
-  rowNamed,
-  transitions,
-} from "#groups/consumers/core";
-import type { Group } from "#groups/consumers/core";
+import { field, newestWith, NO_ROW, rowNamed } from "#groups/consumers/core";
 import type { ActiveGroups } from "../active-groups.ts";
-import { readChunk } from "../read-chunk.ts";
-import { headReadBytes } from "../limits.ts";
 import { placementOf } from "./claims.ts";
-import { logOf } from "../gone-heads.ts";
 
 export type Resolved =
   | {
