@@ -1,11 +1,11 @@
-/** Upgrades a cluster of the last release and rolls it back, with the features of one run in `features/index.ts`. */
+/** Rolls a partial upgrade back and then completes it, with the features of one run in `features/index.ts`. */
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { connect } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import type { Check, Part } from "./features/feature.ts";
 import type { Run } from "./features/index.ts";
-import { startReleased, upgradeAndGoBack } from "./upgrade-run.ts";
+import { startReleased, upgradeTwice } from "./upgrade-run.ts";
 import { installRelease, retryOnRelease } from "./upgrade.ts";
 
 type NamedPart = Part & { readonly name: string };
@@ -34,7 +34,7 @@ export async function runRollback(
   };
   try {
     for (const feature of features) parts.push({ name: feature.name, ...(await feature(scene)) });
-    await upgradeAndGoBack(cluster, {
+    await upgradeTwice(cluster, {
       released,
       isModern,
       progress,
@@ -43,8 +43,8 @@ export async function runRollback(
     });
     for (const part of parts) await part.stop?.();
     for (const address of cluster.addresses) await compare(address);
-    for (const { name, afterRollback } of parts) {
-      if (afterRollback) await t.test(`${name}, after the rollback`, afterRollback);
+    for (const { name, atEnd } of parts) {
+      if (atEnd) await t.test(`${name}, after the upgrade`, atEnd);
     }
     t.diagnostic(`each feature has made ${steps} steps`);
   } finally {

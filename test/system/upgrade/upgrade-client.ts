@@ -2,8 +2,8 @@
  * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME`. MODULE is the compiled
  * client of a version. Two versions cannot share a process, because both register the scheme `proglog`.
  *
- * It appends and follows the log until it receives "finish". Then it compares its acknowledgements with the log. It
- * sends a message whenever all writers and the follower have advanced, and for each append with an unknown outcome. Any
+ * It appends, follows the log and runs jobs until it receives "finish". Then it compares its acknowledgements with the
+ * log. It sends a message whenever all these parts have advanced, and for each append with an unknown outcome. Any
  * other failed call ends the process with an error. A number as a message sets an additional pause between appends.
  */
 import assert from "node:assert/strict";
@@ -32,7 +32,7 @@ const lastValue = `${name} ends`;
 const acknowledged = new Map<number, string>();
 /** The values of the whole log, in its order. */
 const followed: string[] = [];
-const PARTS = ["a", "b", "p", "follower"];
+const PARTS = ["a", "b", "p", "follower", "jobs"];
 /** The parts that have not advanced since the last message. */
 let awaited = new Set(PARTS);
 let phase = "writing";
@@ -102,6 +102,34 @@ async function follow(): Promise<void> {
   }
 }
 
+/** Each round adds a job that succeeds, one that fails once and a delayed one, and waits until they have finished. */
+async function runJobs(): Promise<void> {
+  const queue = await client.queue<string>(name.replace(" ", "-"));
+  const handled = new Set<string>();
+  const backoff = { delayMsMin: BREATH_MS, delayMsMax: BREATH_MS };
+  await using _worker = queue.work(
+    (job) => {
+      if (job.data.startsWith("fails") && job.attempt === 1) throw new Error("it has failed");
+      handled.add(job.data);
+    },
+    { backoff, onError: () => undefined },
+  );
+  const run = async (id: string, options = {}): Promise<void> => {
+    const job = await queue.add(id, { id, ...options });
+    assert.equal(job.duplicate, false, id);
+    assert.equal((await queue.wait(id, { timeoutMs: 2 * LATE_MS })).state, "finished", id);
+    assert.ok(handled.delete(id), `${id} has run`);
+    assert.equal((await queue.get(id))?.state, "finished", id);
+  };
+  for (let round = 0; !over.signal.aborted; round++) {
+    const delayed = run(`delayed-${round}`, { delayMs: BREATH_MS });
+    await Promise.all([run(`succeeds-${round}`), run(`fails-${round}`), delayed]);
+    advanced("jobs");
+    await sleep(BREATH_MS + restMs);
+  }
+  assert.deepEqual(Object.values(await queue.counts()), [0, 0, 0, 0, 0]);
+}
+
 async function compare(): Promise<void> {
   for (const [offset, value] of acknowledged) assert.equal(followed[offset], value);
   assert.equal(new Set(followed).size, followed.length, "no record is in the log twice");
@@ -164,7 +192,7 @@ process.on("message", (message) => {
 // Open connections would keep this process alive after its parent was killed.
 process.once("disconnect", () => process.exit());
 
-await Promise.all([writeAll(), follow()]);
+await Promise.all([writeAll(), follow(), runJobs()]);
 phase = "comparing";
 await compare();
 phase = "closing";

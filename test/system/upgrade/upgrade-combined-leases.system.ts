@@ -23,7 +23,7 @@ async function combinedEntriesIn(dataDir: string, version: Version): Promise<boo
   });
 }
 
-test("the last release applies entries with a job and its lease, as a follower and after a rollback", async (t) => {
+test("leases that the last release has stored with their jobs continue after the migration", async (t) => {
   const folder = makeFolder(t);
   const older = installRelease(folder);
   await using cluster = await ClusterProcesses.start({ folder, count: 2, main: older.main });
@@ -34,13 +34,10 @@ test("the last release applies entries with a job and its lease, as a follower a
       await proglog(address, "cluster", "transfer-leader", "--to", `server-${at}`);
       return undefined;
     });
-  const restart = async (at: number, { main }: Version): Promise<void> => {
-    assert.equal(await cluster.end(at, "SIGTERM"), 0);
-    cluster.install(at, main);
-    await cluster.run(at);
-  };
-  await restart(0, PRESENT);
-  await lead(0);
+  assert.equal(await cluster.end(0, "SIGTERM"), 0);
+  cluster.install(0, PRESENT.main);
+  await cluster.run(0);
+  await lead(1);
 
   await using client = connect(cluster.addresses.join(","));
   await client.createTopic("jobs");
@@ -67,12 +64,18 @@ test("the last release applies entries with a job and its lease, as a follower a
     assert.equal((await jobs.jobState(GROUP, { offset })).state, "active");
   }
 
-  // The leases are still running, so the follower and the rolled-back server must both know them.
-  await lead(1);
-  assert.deepEqual(await statesOf(), ["active"]);
-  await restart(0, older);
-  await lead(0);
-  assert.deepEqual(await statesOf(), ["active"]);
+  assert.equal(await cluster.end(1, "SIGTERM"), 0);
+  const haveIds = await combinedEntriesIn(cluster.dataDir(1), older);
+  t.diagnostic(`${haveIds.length} of ${JOBS.length} jobs share the entry of their lease`);
+  assert.deepEqual(new Set(haveIds), new Set([false, true]));
+  cluster.install(1, PRESENT.main);
+  await cluster.run(1);
+
+  // The leases are still running, so the next leader must know them, and so must its successor.
+  for (const at of [0, 1]) {
+    await lead(at);
+    assert.deepEqual(await statesOf(), ["active"]);
+  }
   assert.equal((await jobs.produce({ value: "again" }, { jobId: "job-11" })).duplicate, true);
   mayEnd.resolve();
   await until("all jobs finish", async () => (await statesOf()).join() === "finished" || undefined);
@@ -82,9 +85,4 @@ test("the last release applies entries with a job and its lease, as a follower a
     JOBS.map((job) => `${job}, attempt 1`),
   );
   assert.deepEqual(await valuesIn(client, "jobs"), JOBS);
-
-  assert.equal(await cluster.end(1, "SIGTERM"), 0);
-  const haveIds = await combinedEntriesIn(cluster.dataDir(1), older);
-  t.diagnostic(`${haveIds.length} of ${JOBS.length} jobs share the entry of their lease`);
-  assert.deepEqual(new Set(haveIds), new Set([false, true]));
 });

@@ -4,5 +4,5 @@ import { needsClients } from "../kafka/kafka-clients.ts";
 import { SORTED_RUN } from "./features/index.ts";
 import { runRollback } from "./rollback.ts";
 
-const title = `a cluster of ${LAST_RELEASE} is upgraded and rolled back, with its features in use`;
+const title = `a cluster of ${LAST_RELEASE} is partly upgraded, rolled back and upgraded, with its features in use`;
 test(title, needsClients("confluent"), (t) => runRollback(t, SORTED_RUN));

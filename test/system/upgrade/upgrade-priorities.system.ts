@@ -29,6 +29,9 @@ const WAYS: Record<string, (client: AnyClient, name: string) => Promise<unknown>
       .run((record) => record.produce(name, JOB, HIGH)),
 };
 
+/** While a server runs the release, only a leader of that release serves the other ways. */
+const PLAIN_WAYS = ["produce", "whole", "producer"];
+
 async function upgrade(cluster: ClusterProcesses, upgraded: number) {
   assert.equal(await cluster.end(upgraded, "SIGTERM"), 0);
   cluster.install(upgraded, PRESENT.main);
@@ -47,7 +50,12 @@ function endsOf(client: Client, name: string): Promise<number[]> {
   return Promise.all([0, 1, 2].map(endOf));
 }
 
-async function appendEverywhere(cluster: ClusterProcesses, release: Version, prefix: string) {
+async function appendEverywhere(
+  cluster: ClusterProcesses,
+  release: Version,
+  prefix: string,
+  ways = Object.keys(WAYS),
+) {
   await using admin = connect(cluster.addresses.join(","));
   for (const [at, address] of cluster.addresses.entries()) {
     const clients: Record<string, () => AnyClient | Promise<AnyClient>> = {
@@ -57,7 +65,7 @@ async function appendEverywhere(cluster: ClusterProcesses, release: Version, pre
     };
     for (const [kind, open] of Object.entries(clients)) {
       for (const [way, append] of Object.entries(WAYS)) {
-        if (kind === "web" && way === "producer") continue;
+        if (!ways.includes(way) || (kind === "web" && way === "producer")) continue;
         const name = `${prefix}-${at}-${kind}-${way}`;
         await admin.createTopic(name, { priorities: true });
         await cluster.untilEven();
@@ -81,11 +89,16 @@ test("priorities work through every server of a mixed cluster, under a leader of
   await admin.topic("source").produce(JOB);
   const upgraded = await followerOf(cluster);
   await upgrade(cluster, upgraded);
-  assert.notEqual(await cluster.leader(), upgraded);
-  await appendEverywhere(cluster, release, "old");
-
+  const older = await cluster.leader();
   await using operator = new ClusterClient(cluster.addresses.join(","));
   await operator.ask("TransferLeadership", { to: `server-${upgraded}` });
+  await appendEverywhere(cluster, release, "mixed", PLAIN_WAYS);
   assert.equal(await cluster.leader(), upgraded);
+
+  await operator.ask("TransferLeadership", { to: `server-${older}` });
+  await appendEverywhere(cluster, release, "old");
+  assert.equal(await cluster.leader(), older);
+
+  for (const at of cluster.addresses.keys()) if (at !== upgraded) await upgrade(cluster, at);
   await appendEverywhere(cluster, release, "new");
 });

@@ -1,4 +1,4 @@
-/** The rolling upgrade from the last release and the rollback, under load. */
+/** A partial upgrade from the last release, its rollback and the complete upgrade, under load. */
 import assert from "node:assert/strict";
 import { hasCode } from "../../../src/base/index.ts";
 import type { ErrorCode } from "../../../src/base/index.ts";
@@ -49,13 +49,10 @@ async function applyOnce(
 }
 
 /**
- * Replaces all servers twice, while clients of both versions and of Kafka use the cluster. No record may be lost or
- * repeated, and no group may rebalance.
+ * Upgrades all servers but one, rolls them back, and then upgrades all. Meanwhile, clients of both versions and of
+ * Kafka use the cluster. No record or job may be lost, no record may be repeated, and no group may rebalance.
  */
-export async function upgradeAndGoBack(
-  cluster: ClusterProcesses,
-  plan: UpgradePlan,
-): Promise<void> {
+export async function upgradeTwice(cluster: ClusterProcesses, plan: UpgradePlan): Promise<void> {
   const { released, isModern } = plan;
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
@@ -116,14 +113,22 @@ export async function upgradeAndGoBack(
     topics.push(name);
   };
 
-  const replaceBy = (version: Version, check: Check): Promise<void> =>
-    replaceAll(cluster, version, progress, async (at, rest) => {
+  const replaceBy = (version: Version, check: Check, kept?: number): Promise<void> => {
+    const afterEach: Check = async (at, rest) => {
       await throttle(REST_MS);
       await administer(at);
       await check(at, rest);
-    });
+    };
+    return replaceAll(cluster, version, progress, afterEach, kept);
+  };
+  const kept = await cluster.leader();
+  await replaceBy(PRESENT, plan.afterUpgrade, kept);
+  // An upgraded leader must not migrate the jobs yet, but return the leadership to the release.
+  await using admin = new ClusterClient(addresses.join(","));
+  const to = `server-${(kept + 1) % cluster.count}`;
+  await retryOnRelease(cluster, () => admin.ask("TransferLeadership", { to }));
+  await replaceBy(released, plan.afterReturn, kept);
   await replaceBy(PRESENT, plan.afterUpgrade);
-  await replaceBy(released, plan.afterReturn);
 
   await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
   assert.deepEqual([old.unknown, present.unknown], [0, 0], "appends with an unknown outcome");

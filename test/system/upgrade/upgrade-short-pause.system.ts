@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { BASE_LEVEL } from "../../../src/base/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { until } from "../kafka/tools/until.ts";
@@ -24,7 +25,10 @@ function markedOffset(dataDir: string): number {
 
 /** Returns whether no fence follows the last record. */
 async function killInPause(dataDir: string): Promise<boolean> {
-  await using server = new AgentProcess({ dataDir });
+  await using server = new AgentProcess({
+    dataDir,
+    flags: ["--feature-level-max", `${BASE_LEVEL}`],
+  });
   await using client = connect(await server.ready);
   for (const value of VALUES) await client.produce({ value });
   await until("the mark covers all records", () =>

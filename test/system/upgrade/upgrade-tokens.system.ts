@@ -14,6 +14,7 @@ import { makeFolder } from "../../support/program.ts";
 import { valuesIn } from "../../support/stored-state.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { commandOf, installRelease, PRESENT, replaceAll } from "./upgrade.ts";
+import type { Version } from "./upgrade.ts";
 
 /** A pattern stands for the rest of a principal that has a backslash. */
 const MODEL = DEFAULT_MODEL.replace("r.sub == p.sub", "keyMatch(r.sub, p.sub)");
@@ -27,7 +28,7 @@ function flagsOf(settings: object): string[] {
   );
 }
 
-test("a cluster with tokens is upgraded and rolled back", async (t) => {
+test("a cluster with tokens is partly upgraded, rolled back and upgraded", async (t) => {
   const folder = makeFolder(t);
   const released = installRelease(folder);
   const issuer = await TestIssuer.start(t);
@@ -50,7 +51,8 @@ test("a cluster with tokens is upgraded and rolled back", async (t) => {
   writeFileSync(tokenFile, await issuer.sign("operator"));
   const asOperator = ["--address", cluster.addresses.join(","), "--token-file", tokenFile];
   asOperator.push("--tls-ca-file", serverTlsCaFile);
-  const backUp = () => commandOf(released, "backup", join(folder, "backup"), ...asOperator);
+  const backUp = (version: Version) =>
+    commandOf(version, "backup", join(folder, "backup"), ...asOperator);
 
   const values: string[] = [];
   /** Each principal sends a job through another server, and rejects it. It owns its group and the dead letters. */
@@ -76,10 +78,13 @@ test("a cluster with tokens is upgraded and rolled back", async (t) => {
     }
   };
 
+  const kept = await cluster.leader();
   for (const version of [PRESENT, released]) {
-    await replaceAll(cluster, version, step);
-    const files = readdirSync(folder, { recursive: true, encoding: "utf8" });
-    assert.equal(files.filter((name) => name.endsWith("jwt-keys.json")).length, cluster.count);
-    await backUp();
+    await replaceAll(cluster, version, step, undefined, kept);
+    await backUp(released);
   }
+  await replaceAll(cluster, PRESENT, step);
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" });
+  assert.equal(files.filter((name) => name.endsWith("jwt-keys.json")).length, cluster.count);
+  await backUp(PRESENT);
 });

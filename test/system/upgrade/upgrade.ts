@@ -59,16 +59,20 @@ export async function clientOf(version: Version, addresses: string): Promise<Cli
   return module.connect(addresses);
 }
 
-/** Installs a version on one server after another, on the leader last. Clients make progress around each step. */
+/**
+ * Installs a version on one server after another, on the leader last. Clients make progress around each step. The
+ * server `kept` is left out, but `check` gets it as one of the rest.
+ */
 export async function replaceAll(
   cluster: ClusterProcesses,
   version: Version,
   progress: () => Promise<unknown>,
   check: (at: number, rest: readonly number[]) => Promise<void> | void = () => undefined,
+  kept?: number,
 ): Promise<void> {
-  const leader = await cluster.leader();
-  const rest = [...[...cluster.addresses.keys()].filter((at) => at !== leader), leader];
-  for (let at = rest.shift(); at !== undefined; at = rest.shift()) {
+  const last = kept ?? (await cluster.leader());
+  const rest = [...[...cluster.addresses.keys()].filter((at) => at !== last), last];
+  for (let at = rest.shift(); at !== undefined && at !== kept; at = rest.shift()) {
     await explained(cluster, progress);
     assert.equal(await cluster.end(at, "SIGTERM"), 0);
     cluster.install(at, version.main, version.flags);

@@ -18,10 +18,13 @@ export interface Scene {
   readonly compare: (address: string) => Promise<void>;
 }
 
-/** Gets the server that was just replaced, and those that wait for their turn. The leader is the last one. */
+/**
+ * Gets the server that was just replaced, and those that wait for their turn. The leader is the last one. It keeps the
+ * release during the partial upgrade and its rollback, so `rest` is empty only when the upgrade is complete.
+ */
 export type Check = (at: number, rest: readonly number[]) => Promise<void>;
 
-/** The part of one feature in a run. Its functions are called in this order, except for `compare` and `close`. */
+/** The part of one feature in a run. */
 export interface Part {
   /** Uses the feature before each replacement of a server, and after the last one. All features do so at once. */
   readonly step?: () => Promise<unknown>;
@@ -29,8 +32,8 @@ export interface Part {
   readonly afterReturn?: Check;
   /** Ends its work after the load. Then each server is compared. */
   readonly stop?: () => Promise<void>;
-  /** All servers run the release again. */
-  readonly afterRollback?: () => Promise<void>;
+  /** All servers run this version, and the load has ended. */
+  readonly atEnd?: () => Promise<void>;
   /** Checks what one server returns, between two steps. It can be a restored server of either version. */
   readonly compare?: (client: Client, address: string) => Promise<void>;
   /** Also called if the run has failed. */

@@ -23,7 +23,7 @@ import { wideReads } from "./wide-reads.ts";
 import { workers } from "./workers.ts";
 
 /**
- * One upgrade and rollback. `tiering` and `sorting` need different sizes of segments, so there are two runs. Tokens need
+ * One run of `rollback.ts`. `tiering` and `sorting` need different sizes of segments, so there are two runs. Tokens need
  * TLS and credentials on every client of a cluster, so they are in `upgrade-tokens.system.ts`.
  */
 export interface Run {

@@ -1,6 +1,6 @@
 /**
  * Jobs that the release has left in every state keep their states and ids. One queue stays untouched until the
- * rollback has ended. In another, this version changes jobs, and the release must understand the result.
+ * load has ended. In another, this version changes jobs right after their migration.
  */
 import assert from "node:assert/strict";
 import type { Client, JobReference } from "../../../../src/clients/node/index.ts";
@@ -149,7 +149,7 @@ export async function jobLives(scene: Scene): Promise<Part> {
       await check();
     },
     afterReturn: check,
-    async afterRollback() {
+    async atEnd() {
       const redriven = ["dead", "dead too", "postponed"] as const;
       assert.deepEqual((await changed.finish(redriven)).sort(), redriven);
       await check();
@@ -165,7 +165,7 @@ export async function jobLives(scene: Scene): Promise<Part> {
   };
 }
 
-/** Leaves two separate redrives and a job that is due for the release, and stops all other jobs. */
+/** Leaves two separate redrives and a job that is due, and stops all other jobs. */
 async function changeJobs(client: Client, queue: Queue): Promise<void> {
   const { topic, states } = queue;
   assert.equal(await topic.cancelJobs(GROUP, { state: "waiting" }), 2);

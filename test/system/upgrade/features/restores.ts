@@ -1,4 +1,4 @@
-/** Both versions restore the archive that the leaders of both have written. */
+/** This version restores the archive that the leaders of both versions have written. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { runProgram } from "../../../support/program.ts";
@@ -7,16 +7,14 @@ import { untilArchivedAt } from "../../support/archived.ts";
 import { PRESENT } from "../upgrade.ts";
 import type { Part, Scene } from "./feature.ts";
 
-export function restores({ cluster, released, folder, archive, compare }: Scene): Part {
+export function restores({ cluster, folder, archive, compare }: Scene): Part {
   return {
-    async afterRollback() {
+    async atEnd() {
       await untilArchivedAt(cluster.addresses[await cluster.leader()] ?? assert.fail());
-      for (const { main, release = "present" } of [PRESENT, released]) {
-        const dataDir = join(folder, `restored-${release}`);
-        runProgram(process.execPath, [main, "restore", archive, "--data-dir", dataDir]);
-        await using server = new AgentProcess({ dataDir, main });
-        await compare(await server.ready);
-      }
+      const dataDir = join(folder, "restored");
+      runProgram(process.execPath, [PRESENT.main, "restore", archive, "--data-dir", dataDir]);
+      await using server = new AgentProcess({ dataDir });
+      await compare(await server.ready);
     },
   };
 }

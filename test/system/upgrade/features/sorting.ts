@@ -1,4 +1,4 @@
-/** Each version gets the sorted segments and packs of the other. At the end, the release reads them cold. */
+/** Each version gets the sorted segments of the other. At the end, this version reads them cold. */
 import assert from "node:assert/strict";
 import type { Client } from "../../../../src/clients/node/index.ts";
 import { sparseSegmentsIn } from "../../../fixtures/level-6.ts";
@@ -46,19 +46,21 @@ export async function sorting(scene: Scene): Promise<Part> {
   };
   const compareAt = (at: number) => scene.compare(cluster.addresses[at] ?? assert.fail());
   await sort();
+  let isRolledBack = false;
   return {
     async afterUpgrade(at, rest) {
       await compareAt(at);
-      if (rest.length > 0) return;
+      if (rest.length !== 1 || isRolledBack) return;
       await sort();
       await verifyFollower(cluster, released);
     },
-    afterReturn: compareAt,
-    async afterRollback() {
+    afterReturn(at) {
+      isRolledBack = true;
+      return compareAt(at);
+    },
+    async atEnd() {
       await untilArchivedAt(cluster.addresses[await cluster.leader()] ?? assert.fail());
-      for (const { main } of [PRESENT, released]) {
-        runProgram(process.execPath, [main, "archive", "verify", archive]);
-      }
+      runProgram(process.execPath, [PRESENT.main, "archive", "verify", archive]);
       await readCold(scene, sortedEnd);
     },
     compare: (own) => assertClicks(own, clicks),
@@ -86,8 +88,8 @@ async function verifyFollower(cluster: ClusterProcesses, { main }: Version): Pro
 
 /** Turns on tiering, and fills the servers until they must read earlier records from the archive. */
 async function readCold(scene: Scene, sortedEnd: number): Promise<void> {
-  const { cluster, client, released } = scene;
-  const tiered = { ...released, flags: COLD_SORTED_FLAGS };
+  const { cluster, client } = scene;
+  const tiered = { ...PRESENT, flags: COLD_SORTED_FLAGS };
   await replaceAll(cluster, tiered, () => cluster.leader());
   // Small sparse segments stay local, but they have room for only a part of what one call of `sort` appends.
   const isCold = (dataDir: string): boolean => {

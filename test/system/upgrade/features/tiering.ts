@@ -43,7 +43,7 @@ export async function tiering(scene: Scene): Promise<Part> {
     async afterReturn(at, rest) {
       if (rest.length === 1) await joinAgain(cluster, at);
     },
-    afterRollback: () => compareCold(scene),
+    atEnd: () => compareCold(scene),
     compare: async (own) => assert.deepEqual(await valuesIn(own, "documents"), documents),
   };
 }
