@@ -220,8 +220,10 @@ export function reset(model: Model, group: Group, partition: number, offset: num
   const queued = model.filter(
     (job) => isHere(job) && !hasEnded(job.in[group]) && job.in[group].letter === undefined,
   );
+  const isToStart = !model.some((job) => isHere(job) && !job.isBelowLowest && job.offset < offset);
   const after = model.map((job): Job => {
-    if (!isHere(job)) return job;
+    // A reset to the start of the partition is not meant to skip the jobs that retention has passed.
+    if (!isHere(job) || (isToStart && isInCopy(job, group))) return job;
     const progress = job.in[group];
     if (isReplayed(job)) {
       return {

@@ -28,6 +28,8 @@ export class CombinedEntries {
   readonly #random: Random;
   readonly #topics = new TopicTable();
   readonly #state = emptyState();
+  /** Of the latest entry that was extended. */
+  #kind: "inRounds" | "plain" = "plain";
 
   constructor(stage: Stage) {
     this.#stage = stage;
@@ -35,8 +37,10 @@ export class CombinedEntries {
   }
 
   /** Called when a leader has added a state record to an entry, before it writes that entry. */
-  extended(machine: DiskMachine, outcome: Promise<unknown>): void {
+  extended(machine: DiskMachine, outcome: Promise<unknown>, isInRound: boolean): void {
     const stage = this.#stage;
+    // A job with an id, a released job and an output come with a state record of their own.
+    this.#kind = isInRound ? "inRounds" : "plain";
     outcome.catch((error: unknown) => {
       const isLost = error instanceof ProglogError && error.code === "UNAVAILABLE";
       stage.count(isLost ? "combined.lostLeaders" : "combined.failedWrites");
@@ -73,8 +77,7 @@ export class CombinedEntries {
         const own = parts.find((each) => each.topicId === topicId && each.partition === partition);
         const from = own === undefined ? Infinity : offsetsOf(own.batch).from;
         if (![...lanes.values()].some(({ lease }) => (lease?.to ?? 0) > from)) continue;
-        // A job with an id, a released job and an output come with a state record of their own.
-        this.#stage.count(states.length > 1 ? "combined.inRounds" : "combined.plain");
+        this.#stage.count(`combined.${this.#kind}`);
       }
     }
   }

@@ -26,8 +26,8 @@ export interface Served {
 }
 
 interface ServeOptions {
-  /** Gets the outcome of each batch that the groups add to an entry. */
-  readonly onExtended?: (outcome: Promise<unknown>) => void;
+  /** Gets the outcome of each batch that the groups add to an entry, and whether that had a state record already. */
+  readonly onExtended?: (outcome: Promise<unknown>, isInRound: boolean) => void;
   readonly jobRowsMax: number | undefined;
 }
 
@@ -50,8 +50,10 @@ export function serve(
   topics.extendEntries = (extender) =>
     extendEntries((batches, append) =>
       extender(batches, (batch) => {
+        const stateId = topics.named(CONSUMERS_TOPIC)?.id;
+        const isInRound = batches.some(({ topicId }) => topicId === stateId);
         const outcome = append(batch);
-        onExtended?.(outcome);
+        onExtended?.(outcome, isInRound);
         return outcome;
       }),
     );

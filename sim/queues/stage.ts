@@ -50,7 +50,7 @@ export class Stage {
     const swarm = { ...drawMixture(world.random("mixture")).swarm, tiny: true };
     this.cluster = new ReplicaCluster(world, replicas, swarm, (machine) => {
       const server = new Server(new Tier(machine, archive), () => ({
-        onExtended: (outcome) => this.combined.extended(machine, outcome),
+        onExtended: (outcome, isInRound) => this.combined.extended(machine, outcome, isInRound),
         jobRowsMax: this.jobRowsMax,
       }));
       return (this.#servers[machine.number - 1] = server);
