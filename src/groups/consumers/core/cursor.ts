@@ -5,7 +5,7 @@ import * as limits from "./limits.ts";
 import { indexAt } from "./records.ts";
 import type { Budget, KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
-import { hasRoomForRows } from "./table/eviction.ts";
+import { hasRoomForFailures } from "./table/eviction.ts";
 
 /** Whether `advance` may have something to do. */
 export function isBehind(source: Source, records: SourceRecords): boolean {
@@ -30,8 +30,8 @@ export function advance(
   // With `order: "partition"`, a source has only one lane. While that lane is open, `Offer` advances the cursor as it
   // leases the records.
   if (group.order === "partition" && lanes.has(0)) return "end";
-  // Any record may fail, and then needs a row. A group without held jobs continues, so that others cannot stop it.
-  const isTableFull = source.held.size > 0 && !hasRoomForRows(group, 1);
+  // Any record may fail, and then needs a row. A partition without held jobs continues, so that others cannot stop it.
+  const isTableFull = source.held.size > 0 && !hasRoomForFailures(group);
   const end = Math.min(records.end, place);
   skipTo(source, Math.min(records.lowest, end));
   while (source.cursor < end) {

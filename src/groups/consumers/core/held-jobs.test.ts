@@ -4,6 +4,7 @@ import type { Offered } from "./choose-leases.ts";
 import { countJobs } from "./job-states.ts";
 import { lowestOf } from "./lanes.ts";
 import { LANE_LIMITS } from "./state.ts";
+import { hasRoomForRows } from "./table/eviction.ts";
 import { storeCopy } from "./table/transitions.ts";
 import { Fixture, POLL } from "./testing/fixture.ts";
 
@@ -99,6 +100,18 @@ test("above its share, a group with held jobs leases only jobs that have a row",
   );
   fixture.pass(LONGEST_BACKOFF_MS);
   assert.match(fixture.runAll(), /r10/);
+});
+
+test("one held job does not keep a group from reaching the ids that fill its share", () => {
+  const fixture = new Fixture("none");
+  fixture.tableLimits = { rowsMax: 128, spansMax: 9, seed: 1 };
+  fixture.failOver();
+  fixture.records.keys = [1];
+  failAll(fixture);
+  fixture.records.keys.push(1);
+  for (let at = 0; hasRoomForRows(fixture.group, 1); at++) fixture.addJob(`id${at}`);
+  fixture.runAll();
+  assert.equal(fixture.group.context.table.byTopic.total, 1);
 });
 
 test("a held job keeps its record from retention until it is copied", () => {

@@ -11,6 +11,8 @@ import { evict } from "./transitions.ts";
 export const ENDED_ROW_MS: number = 24 * 3_600_000;
 /** Dead jobs outlast the ended jobs of other groups, unless they take more than this fraction of the memory. */
 const DEAD_ROWS_FRACTION = 1 / 2;
+/** A group may have this fraction of the rows as held jobs although its share is full. */
+const RESERVED_ROWS_FRACTION = 1 / 64;
 /** The group that gives way is chosen again after this many rows. */
 const EVICTED_ROWS_PER_CHOICE = 512;
 /** The most spans that are merged at a time. */
@@ -19,6 +21,18 @@ const MERGED_SPANS_MAX = 8_192;
 /** Whether the group may have `count` more rows that cannot be evicted. */
 export function hasRoomForRows({ topic, owner, context }: Group, count: number): boolean {
   return context.table.byTopic.admits(topic, count) && context.table.byOwner.admits(owner, count);
+}
+
+/**
+ * Whether the group may lease a record that has no row, and needs one if it fails. A few held jobs must not stop the
+ * group, because the ids that fill its share may be behind that record.
+ */
+export function hasRoomForFailures(group: Group): boolean {
+  const { retrying, postponed, redriven } = group.heldCounts;
+  const { byTopic, rowsMax } = group.context.table;
+  const reserve = rowsMax * RESERVED_ROWS_FRACTION;
+  const mayUseReserve = retrying + postponed + redriven < reserve;
+  return hasRoomForRows(group, 1) || (mayUseReserve && byTopic.total < rowsMax + reserve);
 }
 
 export function tableFull({ topic, context: { table } }: Group, what: string): ProglogError {
