@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONSUMERS_TOPIC } from "#base";
+import { CONSUMERS_TOPIC, ProglogError } from "#base";
 import { findPartition } from "#server/service";
 import { ENDED_ROW_MS } from "../core/table/eviction.ts";
 import { keyOf } from "./delays/stored.ts";
@@ -145,6 +145,36 @@ test("one sweep ends and expires more rows than one entry may", () =>
     assert.deepEqual([table.byTopic.of(KEY.topic), table.rows.size], [0, 9_000]);
     await sweep(rig, ENDED_ROW_MS);
     assert.equal(table.rows.size, 0);
+  }));
+
+test("the hash of an erased id leaves the state topic although no row remains", () =>
+  withRig(async (rig) => {
+    await addJobs(rig, "a", 2);
+    const log = findPartition(rig.topics, { topic: CONSUMERS_TOPIC, partition: 0 });
+    for (const from of [0, 1]) {
+      const { highWatermark } = log;
+      await rig.replica.eraser.eraseRecords(ORDERS, { from, to: from + 1 });
+      await rig.consumers.settle();
+      await sweep(rig);
+      await sweep(rig);
+      await rig.until(() => log.lowestOffset >= highWatermark, from * limits.consumerSweepMs);
+    }
+  }));
+
+test("the leader repeats the rewrite for an erased id if the earlier records were not deleted", () =>
+  withRig(async (rig) => {
+    let failures = 1;
+    await rig.failOver({
+      deleteBefore: (offset, topic, partition = 0) =>
+        topic === CONSUMERS_TOPIC && failures-- > 0
+          ? Promise.reject(new ProglogError("UNAVAILABLE", "try again"))
+          : rig.replica.retention.removeBefore({ topic, partition }, offset),
+    });
+    await addJobs(rig, "a", 2);
+    const log = findPartition(rig.topics, { topic: CONSUMERS_TOPIC, partition: 0 });
+    const { highWatermark } = log;
+    await rig.replica.eraser.eraseRecords(ORDERS, { from: 0, to: 1 });
+    await rig.until(() => log.lowestOffset >= highWatermark, limits.consumerSweepMs);
   }));
 
 for (const failsOver of [false, true]) {
