@@ -38,9 +38,11 @@ export async function groupsOf(
   }
 }
 
-/** Returns the topic's only proglog consumer group. */
+/** Returns the group of the queue with this name, or else the topic's only proglog consumer group. */
 export async function onlyGroup(context: Context, client: Client, topic: string): Promise<string> {
   const { workers = [], isComplete = false } = (await groupsOf(context, client, topic)) ?? {};
+  const ofQueue = `${topic.replaceAll(".", "-")}-workers`;
+  if (workers.includes(ofQueue)) return ofQueue;
   const [only] = workers;
   if (only !== undefined && workers.length === 1 && isComplete) return only;
   // A misspelled topic has no groups either.

@@ -39,7 +39,7 @@ export function addJobCommand(command: Command, run: Run, name = "job"): void {
 
 export function withGroup(command: Command): Command {
   return command
-    .argument("[group]", "name of the group (optional if the topic has only one)")
+    .argument("[group]", "name of the group (optional for a queue, or if the topic has only one)")
     .addOption(topicOption("name of the topic or queue").makeOptionMandatory());
 }
 

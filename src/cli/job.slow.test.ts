@@ -172,7 +172,10 @@ test("every command names the likely group for a misspelled one", async () => {
   }
   for (const group of ["audit2", "au"]) await out(`consume --limit 0 --group ${group}`);
   await fails("job counts printing", 0, /"printing" .*; the topic has audit, mail-workers\n$/);
-  await fails("job cancel --all", 1, /has several groups, so name one: audit, mail-workers/);
+  assert.equal(await out("job counts"), await out("job counts mail-workers"));
+  await server.client().deleteGroup("mail-workers");
+  await server.client().createGroup("billing", { topic: "mail" });
+  await fails("job cancel --all", 1, /has several groups, so name one: audit, billing/);
 });
 
 test("a topic without groups, or a misspelled one, is reported as such", async () => {
