@@ -66,6 +66,8 @@ async function appendEverywhere(
     for (const [kind, open] of Object.entries(clients)) {
       for (const [way, append] of Object.entries(WAYS)) {
         if (!ways.includes(way) || (kind === "web" && way === "producer")) continue;
+        // The release's HTTP API rejects the setting that marks a queue's group.
+        if (kind === "web" && way === "queue" && prefix !== "new") continue;
         const name = `${prefix}-${at}-${kind}-${way}`;
         await admin.createTopic(name, { priorities: true });
         await cluster.untilEven();
