@@ -161,6 +161,18 @@ test("the hash of an erased id leaves the state topic although no row remains", 
     }
   }));
 
+test("the hash of an erased id leaves the state topic although its row had expired", () =>
+  withRig(async (rig) => {
+    await addJobs(rig, "a", 1);
+    await finish(rig);
+    await sweep(rig, ENDED_ROW_MS + 1);
+    const log = findPartition(rig.topics, { topic: CONSUMERS_TOPIC, partition: 0 });
+    const { highWatermark } = log;
+    await rig.replica.eraser.eraseRecords(ORDERS, { from: 0, to: 1 });
+    await rig.consumers.settle();
+    await rig.until(() => log.lowestOffset >= highWatermark, limits.consumerSweepMs);
+  }));
+
 test("the leader repeats the rewrite for an erased id if the earlier records were not deleted", () =>
   withRig(async (rig) => {
     let failures = 1;

@@ -38,6 +38,7 @@ export class TableUpkeep {
   readonly #core: Dispatcher;
   readonly #deps: Dependencies;
   readonly #usage: TableUsage;
+  readonly #erasures = new WeakMap<Group, number>();
   readonly #seen = new WeakMap<Source | Group, Seen>();
 
   constructor(core: Dispatcher, deps: Dependencies) {
@@ -51,6 +52,7 @@ export class TableUpkeep {
   sweep(): void {
     const { table, spans } = this.#core.context;
     for (const group of this.#core.all()) {
+      if (group.ownsIds) this.#followErasures(group);
       if (group.rowCount + group.settled.rangeCount === 0) continue;
       if (group.pendingRows.size > 0) this.#dropErasedPending(group);
       const isExpired = expireRows(group, 0);
@@ -164,6 +166,16 @@ export class TableUpkeep {
     });
     for (const row of erased) transitions.evict(group, row);
     if (erased.length > 0) this.#noteErased();
+  }
+
+  /** Earlier state records can have the hash of an erased id although its row has expired. */
+  #followErasures(owner: Group): void {
+    let last = 0;
+    for (const source of owner.partitions) {
+      last = Math.max(last, logOf(this.#deps.topics, source)?.lastErasure ?? 0);
+    }
+    if (last > (this.#erasures.get(owner) ?? last)) this.#noteErased();
+    this.#erasures.set(owner, last);
   }
 
   /** The mark lets the next leader do the rewrite if this one fails first. */
