@@ -228,7 +228,7 @@ export function reset(model: Model, group: Group, partition: number, offset: num
     if (isReplayed(job)) {
       return {
         ...job,
-        in: { ...job.in, [group]: { ...WAITING, oldLetters: lettersOf(job, group) } },
+        in: { ...job.in, [group]: WAITING },
       };
     }
     if (queued.includes(job)) {

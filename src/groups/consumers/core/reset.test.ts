@@ -5,7 +5,7 @@ import { SPLIT_ROWS_MAX } from "./reset.ts";
 import type { Group } from "./state.ts";
 import { newestWith } from "./table/queries.ts";
 import { NO_ROW, TIME_MS } from "./table/rows.ts";
-import { delay } from "./table/transitions.ts";
+import { delay, storeCopy } from "./table/transitions.ts";
 import { Fixture, nameOf, POLL } from "./testing/fixture.ts";
 
 /** Has a job with an id in each of these states, and a last record without an id. */
@@ -42,14 +42,44 @@ function statesOfIds({ core }: Fixture, ids: string): string {
   return rows.map((row) => (row === NO_ROW ? "-" : owner.rows.stateOf(row))).join(" ");
 }
 
-test("a reset to the start runs each job once, and its old letter stays dead", () => {
+test("a reset to the start runs each job once, and discards its old letter", () => {
   const fixture = withAllStates();
   fixture.reset([0]);
   fixture.handOver();
   assert.equal(statesOfIds(fixture, "abcdef"), "queued queued queued queued queued queued");
   assert.equal(fixture.runAll(), "r0 r1 r2 r3 r4 r5 r6");
   assert.equal(fixture.redrive(0).stateAt(1), "finished");
-  assert.equal(fixture.runAll(), "L0");
+  assert.equal(fixture.runAll(), "");
+});
+
+test("a reset runs a job once although its letter is wanted", () => {
+  const fixture = withAllStates();
+  fixture.settle({ redrive: [{ from: 0, to: 1 }] });
+  fixture.reset([0]);
+  fixture.revive();
+  assert.equal(fixture.runAll(), "r0 r1 r2 r3 r4 r5 r6");
+});
+
+test("a reset past a redriven job that was rejected does not run it again", () => {
+  const fixture = new Fixture("key");
+  fixture.addJob("a", 1);
+  fixture.rejectAll();
+  fixture.redrive(0);
+  fixture.report(fixture.lease()[0] ?? assert.fail(), "reject");
+  fixture.reset([1]);
+  fixture.handOver();
+  assert.equal(fixture.runAll(), "");
+});
+
+test("a copied job keeps its turn when the group is reset to the order by key", () => {
+  const fixture = new Fixture("partition");
+  fixture.records.keys = [7, 7];
+  fixture.report(fixture.lease()[0] ?? assert.fail(), "fail");
+  storeCopy(fixture.group, fixture.source.held.get(0) ?? assert.fail(), 0, 7);
+  fixture.records.lowest = 1;
+  fixture.reset([], "key");
+  fixture.handOver();
+  assert.equal(fixture.runAll(), "");
 });
 
 test("a reset to the end skips the unfinished jobs, and keeps outcomes and redrives", () => {

@@ -4,11 +4,12 @@ import type { ConsumerOrder } from "#base";
 import { close } from "./held-jobs.ts";
 import { hasFinished, lowestInLanes } from "./lanes.ts";
 import { dropLanes } from "./leases.ts";
+import { OffsetSet } from "./offset-set.ts";
 import { rangeOf } from "./ranges.ts";
 import { addSpan, removeSpan } from "./spans.ts";
 import type { Group, Source } from "./state.ts";
 import { byPlace, indexState } from "./table/indexes.ts";
-import { copyOf, homeOf, positionOf } from "./table/queries.ts";
+import { copyOf, homeOf, offsetOf, positionOf } from "./table/queries.ts";
 import { GROUP_ID, HAS_LETTER, HAS_NAME, isHeld, isUnfinished, KEY_HASH } from "./table/rows.ts";
 import type { RowState } from "./table/rows.ts";
 import {
@@ -46,8 +47,13 @@ export function reset(
   assert(group.leaseCount === 0, "a group with leases is not reset");
   for (const { lanes } of group.sources) {
     for (const lane of lanes.values()) {
+      if (!lane.isHeld) continue;
+      const cursor = cursors.get(lane.home);
+      const isPassedOver =
+        lane.isDoomed && lane.source === group.dead && positionOf(group, lane.row) < (cursor ?? 0);
+      const isMoved = cursor !== undefined && !isPassedOver;
       // The other lanes stay, because a row does not say that its job waits for its dead letter.
-      if (lane.isHeld && (order !== group.order || cursors.has(lane.home))) close(lane);
+      if (isMoved || order !== group.order) close(lane);
     }
   }
   for (const source of group.partitions) {
@@ -79,10 +85,13 @@ function move(source: Source, cursor: number, kind: "start" | "chosen" | "restar
   dropLanes(source);
   source.cursor = cursor;
   source.copiedBelow = 0;
+  const letters = new OffsetSet();
   for (const row of source.rows.values()) {
     const offset = positionOf(group, row);
     if (offset >= cursor) {
-      if (!cancelled.has(offset)) replay(group, row);
+      if (cancelled.has(offset)) continue;
+      if (rows.stateOf(row) === "dead") letters.add(rangeOf(offsetOf(group, row)));
+      replay(group, row);
     } else if (
       kind !== "restart" &&
       isUnfinished(rows.stateOf(row)) &&
@@ -91,6 +100,11 @@ function move(source: Source, cursor: number, kind: "start" | "chosen" | "restar
       if (kind === "start" && copyOf(group, row) >= 0) continue;
       end(group, row, "skipped");
     }
+  }
+  // A redrive of these letters would run their jobs a second time.
+  for (const range of letters.within()) {
+    addSpan(group.dead, "settled", range);
+    removeSpan(group.dead, "wanted", range);
   }
 }
 

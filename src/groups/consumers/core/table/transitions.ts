@@ -249,7 +249,8 @@ export function redrive(group: Group, row: number, place: number): void {
 export function end(group: Group, row: number, state: EndedState): void {
   const { rows, context } = group;
   const before = rows.stateOf(row);
-  const isAllowed = isUnfinished(before) || before === "dead" || state === "finished";
+  const isAllowed =
+    isUnfinished(before) || before === "dead" || (before === "deleted" && state === "finished");
   assert(isAllowed && (state !== "discarded" || before === "dead"), "a job ends once");
   assert(!isHeld(before) || laneOfRow(group, row) === undefined, "a job ends outside its lane");
   const needsRow = rows.has(row, field.HAS_NAME) || (state !== "finished" && state !== "cancelled");
@@ -340,12 +341,14 @@ export function storeError(group: Group, row: number, offset: number): void {
 }
 
 /** Points a held row at the copy of its record in `HELD_TOPIC`. Retention may then delete the original. */
-export function storeCopy(group: Group, row: number, offset: number): void {
+export function storeCopy(group: Group, row: number, offset: number, keyHash?: number): void {
   const { rows } = group;
   assert(
     isHeld(rows.stateOf(row)) && !rows.has(row, field.HAS_LETTER),
     "only held jobs are copied",
   );
+  // Only the order by key has told the row its key, and a reset may choose that order when the original is gone.
+  if (keyHash !== undefined && group.order !== "key") rows.set(row, field.KEY_HASH, keyHash);
   pointAt(group, row, field.CONTENT, offset);
 }
 

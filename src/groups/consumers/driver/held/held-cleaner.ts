@@ -22,6 +22,7 @@ import { logOf } from "../gone-heads.ts";
 import { encodeCopy, isStored } from "./held-records.ts";
 import { readChunk } from "../read-chunk.ts";
 import * as limits from "../limits.ts";
+import { keyHashOf } from "../dead-letters/redrives.ts";
 
 /** A prefix is worth freeing if it has this many offsets for each record that must be copied. */
 const OFFSETS_PER_COPY = 4;
@@ -43,7 +44,7 @@ interface Move {
   readonly offset: number;
   isNeeded(): boolean;
   recordOf(record: LeasedRecord): RecordInput;
-  store(offset: number): void;
+  store(offset: number, record: LeasedRecord): void;
 }
 
 export class HeldCleaner {
@@ -106,7 +107,8 @@ export class HeldCleaner {
       if (offset >= to || rows.get(row, field.ADDED_MS) > context.wallMs - afterMs) return false;
       const isNeeded = (): boolean => held.get(offset) === row && copyOf(group, row) < 0;
       const recordOf = (record: LeasedRecord): RecordInput => encodeCopy(group, row, record);
-      const store = (at: number): void => transitions.storeCopy(group, row, at);
+      const store = (at: number, { key }: LeasedRecord): void =>
+        transitions.storeCopy(group, row, at, keyHashOf(key));
       if (isNeeded()) moves.push({ offset, isNeeded, recordOf, store });
       return moves.length < 16 * COPIED_RECORDS_PER_ENTRY;
     });
@@ -192,7 +194,7 @@ export class HeldCleaner {
         for (const [move, record] of read) {
           if (!move.isNeeded() || !isStored(log, move.offset)) continue;
           const attachment = held.attachmentOf(move.recordOf(record));
-          if (entry.fit([attachment])) move.store(held.add(entry, attachment));
+          if (entry.fit([attachment])) move.store(held.add(entry, attachment), record);
         }
         return true;
       };

@@ -51,7 +51,7 @@ test("a list needs no group, searches keys and values, and ends a page at its si
     }
   }));
 
-test("a letter from before a reset is listed only on request, and has no position", () =>
+test("a reset discards the letter of a job that it runs again", () =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
     const lease = await rig.leaseOne();
@@ -61,6 +61,5 @@ test("a letter from before a reset is listed only on request, and has no positio
     assert.equal(textOf((await listAll(rig, "dead"))[0]?.value), "a");
     await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 0 }] });
     assert.deepEqual(await listAll(rig, "dead"), []);
-    const [{ status } = assert.fail()] = await listAll(rig, "dead", { allLetters: true });
-    assert.deepEqual([status.noPosition, status.letterOffset], [true, 0]);
+    assert.equal(rig.summary.deadRecords, 0);
   }));
