@@ -62,6 +62,8 @@ export class History {
   readonly hasPriorities: boolean;
   readonly jobs: Job[] = [];
   readonly groups: Group[];
+  /** The numbers of the jobs whose records were erased, by `partition:offset`. */
+  readonly erased = new Map<string, number>();
   /** The steps so far, for error messages. */
   readonly trace: string[] = [];
   readonly #random: Random;
@@ -235,6 +237,10 @@ export class History {
     const offset = lowest + this.#below(end - lowest);
     this.#note(kind, group.name, log, partition, offset);
     if (kind === "erase") {
+      const record = await server.client.topic(log, { partition }).read(offset);
+      if (!isLetters && record.value !== null) {
+        this.erased.set(`${partition}:${offset}`, Number(record.text()));
+      }
       await operator.ask("EraseRecords", { log, partition, from: offset });
     } else if (kind === "delete") {
       await operator.ask("DeleteBefore", { log, partition, offset });

@@ -71,6 +71,12 @@ export function differences(
       // An unknown outcome in the first group frees the row that all groups need to find an id or a delayed job.
       const hasNoRow = old[0]?.jobs.get(name)?.state === "unknown" && after.offset === undefined;
       if (hasNoRow && after.state === "unknown") continue;
+      // An erased job loses its row.
+      const isErased = history.erased.has(`${before.partition}:${before.offset}`);
+      if (isErased && after.state === "unknown") continue;
+      // The release forgets earlier outcomes when it passes a missing record, and this version does not.
+      const isDrained = Object.values(counts).every((count) => count === 0);
+      if (isDrained && before.state === "unknown" && after.state === "finished") continue;
       // A postponed job is not due before a redriven job of its key has ended.
       const { dueAtMs, ...withoutTime } = before;
       const isBehind =
@@ -160,8 +166,9 @@ export async function drain(
 }
 
 /**
- * Lists the phases in which the versions have run other attempts, or have run them in an order that matters. Partitions
- * take turns in no fixed order, and so do the retries of different keys.
+ * Lists the groups for which the versions have run other attempts, or have run a lane's jobs in another order. A
+ * redriven job is compared only with other redriven jobs: the release can run it late, or hold it up behind a
+ * redriven job of another partition.
  */
 export function orderDifferences(
   history: History,
@@ -174,24 +181,29 @@ export function orderDifferences(
 }
 
 function differencesIn(history: History, group: Group, old: Runs, present: Runs): string[] {
-  const summaryOf = (runs: readonly Run[]): unknown => {
+  const erased = new Set(history.erased.values());
+  const summaryOf = (phases: Runs): unknown => {
     const sequences = new Map<string, string[]>();
-    const priorities: number[] = [];
-    for (const { number, attempt } of runs) {
+    for (const { number, attempt } of phases.flat()) {
+      if (erased.has(number)) continue;
       const job = history.jobs[number] ?? assert.fail();
-      const { partition } = job;
-      const name =
-        laneOf(group, job) ?? (group.interrupted.has(number) ? `job ${number}` : `${partition}`);
+      const isRedriven = group.restarted.has(number);
+      const isAlone = isRedriven || group.interrupted.has(number);
+      const lane = laneOf(group, job) ?? (isAlone ? `job ${number}` : `${job.partition}`);
+      const name = `${lane} ${isRedriven}`;
       sequences.set(name, [...(sequences.get(name) ?? []), `${number}#${attempt}`]);
-      if (history.hasPriorities) priorities.push(partition);
     }
+    // Without an order, nothing holds up an urgent job.
+    const hasFixedTurns = history.hasPriorities && group.order === "none";
+    const priorities = phases.map((runs) =>
+      runs
+        .filter(({ number }) => hasFixedTurns && !group.restarted.has(number))
+        .map(({ number }) => history.jobs[number]?.partition),
+    );
     return { sequences, priorities };
   };
-  const textOf = (runs: readonly Run[]): string =>
-    runs.map(({ number, attempt }) => `${number}#${attempt}`).join(" ");
-  return old.flatMap((before, phase) => {
-    const after = present[phase] ?? [];
-    if (isDeepStrictEqual(summaryOf(before), summaryOf(after))) return [];
-    return `${group.name} (${group.order}), phase ${phase}: ${textOf(before)} -> ${textOf(after)}`;
-  });
+  if (isDeepStrictEqual(summaryOf(old), summaryOf(present))) return [];
+  const textOf = (phases: Runs): string =>
+    phases.map((runs) => runs.map((run) => `${run.number}#${run.attempt}`).join(" ")).join(" | ");
+  return [`${group.name} (${group.order}): ${textOf(old)} -> ${textOf(present)}`];
 }

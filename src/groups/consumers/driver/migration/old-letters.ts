@@ -199,7 +199,8 @@ export class LetterConversion {
         position,
         keyHash,
       });
-      if (position >= 0 && standing === "redriven" && naming !== undefined && group.ownsIds) {
+      const isOpen = standing === "redriven" || standing === "dead";
+      if (position >= 0 && isOpen && naming !== undefined && group.ownsIds) {
         transitions.nameFromLetter(group, row, naming, claims);
       }
     }
