@@ -203,6 +203,10 @@ export class GroupRecords implements RecordsOwner {
   }
 
   #heldAt(offset: number, purpose: Purpose): Found | undefined {
+    if (this.#heldRecords.isUncommitted(offset)) {
+      this.onRead(0);
+      return undefined;
+    }
     const { log } = this.#heldRecords;
     if (log === undefined || !isStored(log, offset)) return GONE;
     if (this.#held?.log !== log) this.#held = new PartitionRecords(log, this);

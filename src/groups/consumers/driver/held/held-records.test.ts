@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HELD_TOPIC, ProglogError } from "#base";
 import type { Lease, TopicSettings } from "#base";
+import { transitions } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { TableUpkeep } from "../table-upkeep.ts";
@@ -226,6 +227,26 @@ test("cleaning keeps the errors and copies that jobs need, and at last empties t
     assert.equal(textOf(lease.records[0]?.value), "held");
     await rig.report(resultOf(lease));
     await rig.until(() => heldLog(rig).lowestOffset === heldLog(rig).highWatermark, 100);
+  }));
+
+test("a job runs from its copy if it is due in the entry that moves the copy", (t) =>
+  withRig(async (rig) => {
+    await copyFirst(rig);
+    const lookups = t.mock.method(HeldRecords.prototype, "errorOf");
+    await errorOf(rig);
+    const [group, row] = lookups.mock.calls[0]?.arguments ?? assert.fail();
+    await rig.produce(["flaky"]);
+    for (let count = 0; count < 10; count++) await fail(rig, `error ${count}`, 0);
+    await finish(rig);
+    const moves = t.mock.method(HeldRecords.prototype, "attachmentOf");
+    moves.mock.mockImplementation((record) => {
+      transitions.hasten(group, row);
+      return { topic: HELD_TOPIC, partition: 0, record, isUpkeep: true };
+    });
+    let leases: readonly Lease[] | undefined;
+    void rig.lease({ waitMs: 30_000 }).then((given) => (leases = given));
+    await rig.until(() => leases !== undefined, 100);
+    assert.equal(textOf(leases?.[0]?.records[0]?.value), "held");
   }));
 
 for (const when of ["while its job waits", "after its job has finished", "before an election"]) {

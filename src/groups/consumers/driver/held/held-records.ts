@@ -72,6 +72,13 @@ export class HeldRecords {
     return this.#next.offset++;
   }
 
+  /** Whether the record is in an entry that is not committed yet. Rows already point at it. */
+  isUncommitted(offset: number): boolean {
+    const { log } = this;
+    const next = this.#next;
+    return log?.topicId === next.topicId && offset >= log.highWatermark && offset < next.offset;
+  }
+
   /** Adds the new errors to the entry. An error is not stored if its record was erased while the handler ran. */
   storeErrors(entry: Attachments): void {
     const { table, changes } = this.#context;
