@@ -126,6 +126,20 @@ for (const [title, count, pauseMs] of [
   );
 }
 
+test("deleting the topic of an awaited job fails no call on another topic", () =>
+  withRig(async (rig) => {
+    await rig.createTopic("other");
+    await rig.produce(["a"]);
+    await rig.work({ maxLeases: 0 });
+    const jobs = await rig.consumers.jobs();
+    const waited = assert.rejects(jobs.waitFor(KEY, [{ offset: 0 }], 9_000, CALLER));
+    await rig.work({ topic: "other", group: "first", maxLeases: 0 });
+    await rig.deleteTopic(KEY.topic);
+    await rig.work({ topic: "other", group: "second", maxLeases: 0 });
+    assert.equal(await rig.consumers.jobs(), jobs);
+    await waited;
+  }));
+
 test("workers hear of unfinished records that were deleted, but not of erased ones", () =>
   withRig(async (rig) => {
     await rig.produce(["a", "b"]);

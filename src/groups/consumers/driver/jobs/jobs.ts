@@ -11,6 +11,7 @@ import type {
 import type { Group } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
+import { attempt } from "../call.ts";
 import * as limits from "../limits.ts";
 import { JobCancellation } from "./job-cancellation.ts";
 import { JobChanges } from "./job-changes.ts";
@@ -264,8 +265,9 @@ export class Jobs {
   }
 }
 
+/** The check throws if the job's topic was deleted. That must end only this wait, not the round that has committed. */
 function mayHaveEnded(finding: Finding): boolean {
-  return finding.mayHaveEnded?.() === true;
+  return attempt(() => finding.mayHaveEnded?.() ?? false) !== false;
 }
 
 function tooManyJobs(): ProglogError {
