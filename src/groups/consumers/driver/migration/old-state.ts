@@ -103,12 +103,14 @@ export function replayOld(
     const item = fields.u8();
     if (item === ITEM.group) {
       const head = readGroupHead(fields);
-      group = { value: head, marks: [], sources: groups.get(head.id)?.sources ?? new Map() };
+      const sources = groups.get(head.id)?.sources ?? new Map<number, OldSource>();
+      group = { value: head, marks: [], sources };
       groups.set(head.id, group);
     } else if (item === ITEM.controls && group !== undefined) {
       group.value = { ...group.value, isPaused: fields.u8() !== 0 };
-      if (fields.u8() !== 0)
+      if (fields.u8() !== 0) {
         group.choice = { settled: readRanges(fields), redriven: readRanges(fields) };
+      }
     } else if (item === ITEM.marks && group !== undefined) {
       group.marks = listOf(fields, () => ({
         letters: readRanges(fields),
