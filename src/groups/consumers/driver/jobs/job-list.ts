@@ -202,11 +202,13 @@ export class JobList {
   }
 
   /** Whether any held job outside a lane is in the wanted state. */
-  #mayBeHeld({ group: { heldCounts, postponedRows } }: Source): boolean {
+  #mayBeHeld(source: Source): boolean {
+    const { heldCounts, postponedRows, dead } = source.group;
     const counts = {
       retrying: heldCounts.retrying,
       delayed: postponedRows.size,
-      waiting: heldCounts.redriven + heldCounts.postponed - postponedRows.size,
+      waiting:
+        (source === dead ? heldCounts.redriven : 0) + heldCounts.postponed - postponedRows.size,
     };
     return (["retrying", "delayed", "waiting"] as const).some(
       (each) => counts[each] > 0 && isWanted(this.#query, each),
