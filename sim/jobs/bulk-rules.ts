@@ -103,11 +103,9 @@ function doubtfulIn(model: Model, group: Group): Job[] {
 
 function discarded(model: Model, group: Group, letters: readonly number[]): Model {
   return model.map((job) => {
-    const { state, letter = -1, oldLetters = [] } = job.in[group];
+    const { state, letter = -1 } = job.in[group];
     const isDiscarded = state === "dead" && letters.includes(letter);
-    const kept = oldLetters.filter((each) => !letters.includes(each));
-    if (!isDiscarded && kept.length === oldLetters.length) return job;
-    return withProgress(job, group, { oldLetters: kept, ...(isDiscarded && { isDiscarded }) });
+    return isDiscarded ? withProgress(job, group, { isDiscarded }) : job;
   });
 }
 

@@ -15,16 +15,7 @@ import * as bulk from "./bulk-rules.ts";
 import { type Endpoint, isRepeatable } from "./endpoint.ts";
 import { type Event, linearize } from "./linearize.ts";
 import type { LogEvents } from "./log-events.ts";
-import {
-  GROUPS,
-  isLost,
-  isUnfinished,
-  jobOf,
-  lettersOf,
-  orderIn,
-  readingsOf,
-  statesOf,
-} from "./model.ts";
+import { GROUPS, isLost, isUnfinished, jobOf, lettersOf, orderIn, statesOf } from "./model.ts";
 import type { Group, Job, Model, Order, Progress, Setup } from "./model.ts";
 import { Turns, withPlaces } from "./order-rules.ts";
 import * as rare from "./rare-states.ts";
@@ -304,8 +295,7 @@ export class Clients {
       const isOmitted =
         job.in[group].isDiscarded === true || (state === "finished" && job.gone !== undefined);
       if (report !== undefined) {
-        const isOld = job.in[group].oldLetters?.includes(report.letterOffset ?? -1) === true;
-        return report.state === state && (isOld || !isOmitted) && this.#allows(job, group, report);
+        return report.state === state && !isOmitted && this.#allows(job, group, report);
       }
       // Its release may be in flight.
       if (job.stage === "delayed" && (job.dueAtMs ?? 0) < nowMs + CLOCK_SKEW_MS) return true;
@@ -437,7 +427,7 @@ export class Clients {
     // The response to a repeated poll can have another order.
     for (const serial of serials) {
       this.#write("J4", ["lease", { serial, group }], (model) =>
-        rules.leased(model, group, serial, { hasPriorities, isIntact }),
+        rules.leased(model, group, serial, { hasPriorities, isIntact, isReading }),
       );
     }
     this.#afterStep.push(() => {
@@ -552,7 +542,7 @@ export class Clients {
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {
     const nowMs = this.#stage.world.clock().now();
-    return readingsOf(job, group).some((each) => rules.allowsReport(each, group, report, nowMs));
+    return rules.allowsReport(job, group, report, nowMs);
   }
 
   #read(rule: string, call: readonly unknown[], allows: (model: Model) => boolean): void {

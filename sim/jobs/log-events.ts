@@ -166,13 +166,15 @@ function released(model: Model, { serial }: Order, offset: number, index: number
 
 function copied(model: Model, { serial }: Order): Model[] {
   const job = jobOf(model, serial);
-  const groups = GROUPS.filter((group) => job !== undefined && isHeld(job, group));
+  // A copy that is in flight outlives an operator's deletion of its record. The server ends such jobs afterwards.
+  const stored = job?.gone === "deleted" ? { ...job, gone: undefined } : job;
+  const groups = GROUPS.filter((group) => stored !== undefined && isHeld(stored, group));
   if (job === undefined || groups.length === 0) return [];
   const marked = groups.reduce(
     (each, group) => withProgress(each, group, { copy: each.in[group].copy ?? "possible" }),
     job,
   );
-  return [withJob(model, marked)];
+  return withCopiesSettled(withJob(model, marked), false);
 }
 
 /** Retention passes a held job only if its group has a copy. After an operator's command, a lookup must tell. */
@@ -219,11 +221,6 @@ function withoutRecords(
 function withoutLetters(model: Model, group: Group, has: Has): Model {
   return model.map((job) => {
     const isLetterGone = has(job.in[group].letter);
-    const { oldLetters = [] } = job.in[group];
-    const change = {
-      ...(isLetterGone && { isLetterGone }),
-      ...(oldLetters.some(has) && { oldLetters: oldLetters.filter((each) => !has(each)) }),
-    };
-    return Object.keys(change).length > 0 ? withProgress(job, group, change) : job;
+    return isLetterGone ? withProgress(job, group, { isLetterGone }) : job;
   });
 }

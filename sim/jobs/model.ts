@@ -36,8 +36,6 @@ export interface Progress {
   readonly letter?: number;
   readonly isLetterGone?: boolean;
   readonly isDiscarded?: boolean;
-  /** Its letters from before a reset. They still count as dead. */
-  readonly oldLetters?: readonly number[];
   readonly hasRun?: boolean;
   /** It has failed or was postponed. */
   readonly wasHeld?: boolean;
@@ -172,10 +170,10 @@ export function isQueued(job: Job, group: Group): boolean {
   return (state === "waiting" || state === "retrying") && !isLost(job, group);
 }
 
-/** The job's letters that were neither redriven nor discarded. */
+/** The job's letter, unless it was redriven or discarded. */
 export function lettersOf(job: Job, group: Group): readonly number[] {
-  const { state, letter = 0, isLetterGone, isDiscarded, oldLetters = [] } = job.in[group];
-  return state === "dead" && !isLetterGone && !isDiscarded ? [...oldLetters, letter] : oldLetters;
+  const { state, letter = 0, isLetterGone, isDiscarded } = job.in[group];
+  return state === "dead" && !isLetterGone && !isDiscarded ? [letter] : [];
 }
 
 /** The states that a lookup may report. The first is the true one. */
@@ -201,17 +199,6 @@ export function statesOf(job: Job | undefined, group: Group): JobReport["state"]
   // The owner's row shows another group that a deleted offset has had a job.
   const isShown = hasRow || mayBeCancelled || state === "rejected" || (isNamed(job) && job.gone);
   return ["unknown", ...(isShown ? ["cancelled" as const] : []), ...shown];
-}
-
-/** The job, and what its letters from before a reset stand for if the group has forgotten its outcome since. */
-export function readingsOf(job: Job | undefined, group: Group): (Job | undefined)[] {
-  if (job === undefined || !statesOf(job, group).includes("unknown")) return [job];
-  const { oldLetters = [] } = job.in[group];
-  const asDead = (letter: number): Job => {
-    const others = lettersOf(job, group).filter((each) => each !== letter);
-    return { ...job, in: { ...job.in, [group]: { state: "dead", letter, oldLetters: others } } };
-  };
-  return [job, ...oldLetters.map(asDead)];
 }
 
 /** Whether the group may lease the job, if priorities are ignored. */

@@ -13,13 +13,11 @@ import {
   isLost,
   isQueued,
   jobOf,
-  lettersOf,
   mayBeEvicted,
   mayRun,
   meaningsOf,
   orderIn,
   outranks,
-  readingsOf,
   readyIn,
   statesOf,
   WAITING,
@@ -172,9 +170,7 @@ export function changed(
 ): Model[] {
   return resolveAll(model, reference).flatMap((job) => {
     const after = job && change(job, group);
-    const ifTrue = readingsOf(job, group)
-      .flatMap((each) => (each && change(each, group)) ?? [])
-      .map((each) => withJob(model, each));
+    const ifTrue = after === undefined ? [] : [withJob(model, after)];
     if (response === undefined) return [model, ...ifTrue];
     if (response) return ifTrue;
     return after === undefined || statesOf(job, group).includes("unknown") ? [model] : [];
@@ -186,11 +182,17 @@ export function leased(
   model: Model,
   group: Group,
   serial: number,
-  { hasPriorities, isIntact }: { readonly hasPriorities: boolean; readonly isIntact: boolean },
+  {
+    hasPriorities,
+    isIntact,
+    isReading,
+  }: Readonly<Record<"hasPriorities" | "isIntact" | "isReading", boolean>>,
 ): Model[] {
   const job = jobOf(model, serial);
   if (job === undefined || !mayRun(model, job, group)) return [];
-  if (isIntact && predecessorsOf(model, job, group).length > 0) return [];
+  // Without priorities, no job waits for the read of a record that has another key.
+  const isOrdered = isIntact && (hasPriorities || !isReading);
+  if (isOrdered && predecessorsOf(model, job, group).length > 0) return [];
   if (isIntact && hasPriorities) {
     if (readyIn(model, group).some((other) => outranks(other, job))) return [];
     if (redrivenBefore(model, job, group).length > 0) return [];

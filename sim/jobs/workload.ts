@@ -47,8 +47,6 @@ export class Workload {
   readonly #stage: Stage;
   readonly #blocksRedrives: boolean;
   #serial = 0;
-  /** The groups with letters from before a reset. Those are not jobs any more, so the model cannot redrive them. */
-  #resetGroups = new Set<Group>();
 
   constructor(stage: Stage, clients: Clients, blocksRedrives = false) {
     this.#blocksRedrives = blocksRedrives;
@@ -195,7 +193,7 @@ export class Workload {
         const lost = results.filter(({ serial = -1 }) => jobOf(model, serial) === undefined);
         const restored = new Workload(stage, clients);
         restored.#serial = this.#serial;
-        restored.#resetGroups = new Set(this.#resetGroups);
+
         await clients.step();
         await restored.#audit(model.slice(-RECENT_JOBS));
         for (let step = 0; step < RESTORED_STEPS; step++) await restored.advance();
@@ -287,7 +285,7 @@ export class Workload {
     await clients.step(
       this.#stage.chance(0.7)
         ? clients.change("retry", group, this.#referenceTo(first), this.#stage.chance(0.2))
-        : this.#redrive(group),
+        : this.clients.redrive(group),
       ...this.#calls(2, other, group),
     );
   }
@@ -329,7 +327,7 @@ export class Workload {
     if (draw < 34) return this.#changePending(job, group);
     if (draw < 39) return clients.change("cancel", group, this.#referenceTo(job));
     if (draw < 42) return clients.lookUp(group, this.#referenceTo(job));
-    if (draw < 44) return this.#redrive(group);
+    if (draw < 44) return this.clients.redrive(group);
     if (draw < 51) {
       const failed = clients.model.filter(
         (each) =>
@@ -383,18 +381,6 @@ export class Workload {
     if (call !== undefined) await clients.produce(call.order, call.sentAtMs);
   }
 
-  async #redrive(group: Group): Promise<void> {
-    const { clients } = this;
-    if (!this.#resetGroups.has(group)) return clients.redrive(group);
-    const dead = clients.model.filter((job) => job.in[group].state === "dead");
-    if (dead.length > 0) {
-      await clients.redrive(
-        group,
-        dead.map((job) => job.in[group].letter ?? 0),
-      );
-    }
-  }
-
   #remove(job: Job, group: Group): Promise<void> {
     const stage = this.#stage;
     if (job.stage === "appended" && stage.chance(0.4)) return this.clients.deleteThrough(job);
@@ -422,7 +408,7 @@ export class Workload {
   async #reset(job: Job, group: Group): Promise<void> {
     const { clients } = this;
     await this.#finishLeases(group);
-    this.#resetGroups.add(group);
+
     const offset = Math.max(0, job.offset + 1 - this.#stage.below(5));
     await clients.step(
       clients.reset(group, job.partition, offset),
