@@ -67,7 +67,7 @@ export interface TargetedBatch {
   readonly expectedOffset?: number | undefined;
   /**
    * Only for the leader's own appends. Called for each batch in order, when it gets its offsets. It may return a
-   * replacement that has as many records and is no larger. An entry can thus store the offsets of its own records.
+   * replacement with as many records and about the same size. An entry can thus store the offsets of its own records.
    */
   readonly complete?: ((place: BatchPlace) => Uint8Array | undefined) | undefined;
 }

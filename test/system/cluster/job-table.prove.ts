@@ -56,10 +56,11 @@ async function add(
 }
 
 async function drain(jobs: Jobs, waitingMax = 0): Promise<void> {
-  for (const untilMs = performance.now() + WAIT_MS_MAX; ; await sleep(100)) {
+  for (const untilMs = performance.now() + WAIT_MS_MAX; ;) {
     const { waiting, active } = await jobs.counts();
     if (waiting + active <= waitingMax) return;
     assert.ok(performance.now() < untilMs, `${waiting} jobs are still waiting`);
+    await sleep(100);
   }
 }
 
@@ -197,7 +198,8 @@ async function callTimes(jobs: Jobs, count: number): Promise<Record<string, numb
 /** The time from `stop` until a job starts. The worker is connected before, and takes one job at a time. */
 async function nextJobMs(jobs: Jobs, stop: () => Promise<unknown>): Promise<number> {
   const events = new EventEmitter();
-  const [first, stopped] = [once(events, "started"), once(events, "stopped")];
+  const first = once(events, "started");
+  const stopped = once(events, "stopped");
   await using _worker = jobs.work(
     async () => {
       events.emit("started");

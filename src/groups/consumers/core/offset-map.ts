@@ -43,7 +43,7 @@ export class OffsetMap {
   }
 
   /** The values of the first `countMax` offsets in [`from`, `to`). */
-  values(from = 0, to = Infinity, countMax = Infinity): number[] {
+  values(from = 0, to: number = Infinity, countMax: number = Infinity): number[] {
     const values: number[] = [];
     this.visit(from, (offset, value) => offset < to && values.push(value) < countMax);
     return values;

@@ -40,7 +40,7 @@ export class OffsetSet {
   }
 
   /** The first `countMax` ranges of the set in [`from`, `to`). */
-  within(from = 0, to = Infinity, countMax = Infinity): GroupRange[] {
+  within(from = 0, to: number = Infinity, countMax: number = Infinity): GroupRange[] {
     const found: GroupRange[] = [];
     if (from >= to) return found;
     this.#starts.visit(from + 1, (end, start) => {

@@ -100,8 +100,9 @@ export class JobReference {
     if (copy !== undefined && offset < log.lowestOffset) {
       const { records } = this.#host.groups.use(copy.group);
       const held = await records.fetch(copy, offset).catch(failureOf);
-      if (!(held instanceof ProglogError) && held.kind === "record")
+      if (!(held instanceof ProglogError) && held.kind === "record") {
         this.#jobId = jobIdIn(held.record.headers);
+      }
       return;
     }
     const options = { readBytes: limits.headReadBytes, sender: this.#caller };
