@@ -109,7 +109,9 @@ function allowsReason(job: Job, group: Group, error: string | undefined): boolea
   const { state, mayBeCancelled = false } = job.in[group];
   if (error === undefined) return state === "cancelled" || mayBeCancelled;
   if (error.includes("moved past")) return state === "skipped";
-  return error.includes("deleted") && state !== "cancelled" && isLost(job, group);
+  // A reset does not change the reason of a job that the group had already lost.
+  const wasLost = state === "skipped" && job.in[group].isUncounted === true;
+  return error.includes("deleted") && state !== "cancelled" && (wasLost || isLost(job, group));
 }
 
 /** Checks what `{ record: true }` adds to a report. The record is read after the state, so it may be gone by then. */

@@ -37,19 +37,13 @@ function work(jobs: Jobs) {
   }, WORKER);
 }
 
-async function add(
-  jobs: Jobs,
-  from: number,
-  to: number,
-  kindAt: (at: number) => Kind,
-  padding?: string,
-) {
+async function add(jobs: Jobs, from: number, to: number, kindAt: (at: number) => Kind) {
   for (let start = from; start < to; start += 10_000) {
     const length = Math.min(10_000, to - start);
     await jobs.addAll(
       Array.from({ length }, (_, at) => ({
         id: `job-${start + at}`,
-        data: { kind: kindAt(start + at), ...(padding && { padding }) },
+        data: { kind: kindAt(start + at) },
       })),
     );
   }
@@ -132,7 +126,10 @@ async function scattered(stage: Stage): Promise<Figures> {
   return { cancelled: 200_000, retried: 100_000, peakMiB: peakMiBOf(stage) };
 }
 
-/** The disk holds the last minute of jobs, so its size follows their rate. That is held constant. */
+/**
+ * The disk holds the last minute of jobs, so their rate is constant. They have no ids, because the stored rows of those
+ * would grow until the table is full.
+ */
 async function flatDisk(stage: Stage): Promise<Figures> {
   const jobs: Jobs = await stage.client.queue("jobs", { retention: { ms: 60_000 } });
   const folder = stage.cluster.dataDir(0);
@@ -144,10 +141,12 @@ async function flatDisk(stage: Stage): Promise<Figures> {
     );
   await using _worker = work(jobs);
   await add(jobs, 0, 1, () => "postpone");
+  const data = { kind: "finish", padding: "x".repeat(500) } as const;
+  const batch = Array.from({ length: 10_000 }, () => ({ data }));
   const peaks = [0, 0, 0, 0];
   const startMs = performance.now();
   for (let step = 0; step < 200; step++) {
-    await add(jobs, 1 + 10_000 * step, 10_001 + 10_000 * step, () => "finish", "x".repeat(500));
+    await jobs.addAll(batch);
     await drain(jobs, 10_000);
     await sleep(Math.max(0, startMs + 2_000 * (step + 1) - performance.now()));
     const quarter = Math.floor(step / 50);
