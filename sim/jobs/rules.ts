@@ -109,9 +109,7 @@ function allowsReason(job: Job, group: Group, error: string | undefined): boolea
   const { state, mayBeCancelled = false } = job.in[group];
   if (error === undefined) return state === "cancelled" || mayBeCancelled;
   if (error.includes("moved past")) return state === "skipped";
-  // A reset does not change the reason of a job that the group had already lost.
-  const wasLost = state === "skipped" && job.in[group].isUncounted === true;
-  return error.includes("deleted") && state !== "cancelled" && (wasLost || isLost(job, group));
+  return error.includes("deleted") && state !== "cancelled" && isLost(job, group);
 }
 
 /** Checks what `{ record: true }` adds to a report. The record is read after the state, so it may be gone by then. */
@@ -236,7 +234,9 @@ export function reset(model: Model, group: Group, partition: number, offset: num
       };
     }
     if (queued.includes(job)) {
-      return withProgress(job, group, { state: "skipped", isAsleep: false });
+      // A rejected job has a row for its error.
+      const hasRow = progress.state === "rejected" && { mayBeCancelled: true };
+      return withProgress(job, group, { state: "skipped", isAsleep: false, ...hasRow });
     }
     // The lane of a key can begin before its first record.
     const isPassed = queued.some((other) => group === "key" || other.offset < job.offset);
