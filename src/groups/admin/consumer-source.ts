@@ -330,7 +330,7 @@ function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): num
 
 function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBudget): GroupTopic {
   const { paused, postponedLanes, waits } = group;
-  
+
   const named = group.lanes.map((lane): GroupLane => {
     // A handler's error can quote the record.
     return { ...lane, error: "", ...keys.get(lane) };
