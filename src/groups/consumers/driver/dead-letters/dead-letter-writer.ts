@@ -35,21 +35,26 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
     prepareInBackground(groups, group);
     return 0;
   }
-  const { records } = groups.use(group);
+  const active = groups.use(group);
+  const { records } = active;
   const { changes, nowMs } = group.context;
   let steps = 0;
   const next = (from: Lane | undefined): Lane | undefined =>
     firstWithRoom(from, groups, entry.room);
   for (let lane = next(group.doomed.first); lane !== undefined;) {
+    const row = rowOfHead(lane);
+    if (active.letterError?.lane !== lane || active.letterError.offset !== lane.from) {
+      const text = row === NO_ROW ? "" : records.errorOf(groups.held.errorOf(group, row));
+      if (text === undefined) break;
+      active.letterError = { lane, offset: lane.from, text };
+    }
+    const error = active.letterError.text;
     const found = records.of(lane.source).recordAt(lane.from, "front");
     if (found === undefined) break;
     if (found.kind === "unreadable" && !isLasting(found.error)) {
       group.wakeAt(nowMs + consumerLimits.unreadableRetryMs);
       break;
     }
-    const row = rowOfHead(lane);
-    const error = row === NO_ROW ? "" : records.errorOf(groups.held.errorOf(group, row));
-    if (error === undefined) break;
     const letter: Attachment | undefined =
       found.kind === "gone"
         ? undefined
@@ -65,6 +70,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       letter.onPlaced = transitions.die(lane, keyHashOf(letter.record.key));
       entry.add(letters);
     }
+    active.letterError = undefined;
     const following = lane.next;
     finish(lane, lane.from + 1, found.kind === "gone" ? "skipped" : "dead");
     requeue(lane);
