@@ -91,7 +91,7 @@ test("cancelling the last record of a lane that is waiting for its scan closes t
   assert.ok(group.context.awake.has(group), "a woken group moves its cursor past the record");
 });
 
-test("a cancelled retry frees its key, also if it already has a lane", () => {
+test("a cancelled retry frees its key, even if it already has a lane", () => {
   for (const hasLane of [false, true]) {
     const fixture = new Fixture("key");
     fixture.addJob("a", 1);

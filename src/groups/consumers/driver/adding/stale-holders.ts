@@ -1,6 +1,6 @@
 /**
- * Frees the ids that a row holds although nobody is going to run its job. A plan cannot wait for a read or change the
- * owner group, so this happens before the plan.
+ * Frees an id if compaction has removed its job, or if its owner group is abandoned. A plan cannot wait for a read or
+ * change the owner group, so this happens before the plan.
  */
 import { hasCompactPolicy, type ScheduleChange, type TopicState } from "#base";
 import {
