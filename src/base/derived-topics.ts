@@ -49,7 +49,15 @@ const encoder = new TextEncoder();
  * truncated, and followed by a hash of the full topic name.
  */
 export function deadTopicOf({ topic, name }: { topic: string; name: string }): string {
-  const suffix = `.${name}.dead`;
+  return withSuffix(topic, `.${name}.dead`);
+}
+
+/** Like `deadTopicOf`, for the topic in which a queue's group stores how its jobs have ended. */
+export function outcomesTopicOf({ topic, name }: { topic: string; name: string }): string {
+  return withSuffix(topic, `.${name}.outcomes`);
+}
+
+function withSuffix(topic: string, suffix: string): string {
   if (topic.length + suffix.length <= topicNameCharsMax) return topic + suffix;
   const hash = `-${hashBytes(encoder.encode(topic), 0, topic.length).toString(36)}`;
   return topic.slice(0, topicNameCharsMax - suffix.length - hash.length) + hash + suffix;

@@ -35,6 +35,9 @@ export interface Delay {
   readonly atMs?: number | undefined;
   /** Drops the output while the newest job with this id is unfinished. It needs no delay. */
   readonly jobId?: string | undefined;
+  /** With `jobId`: replaces that job, unless it is running. */
+  readonly replace?: boolean | undefined;
+  readonly tenant?: string | undefined;
   /** Removes the pending record with `id`. */
   readonly cancel?: boolean | undefined;
 }

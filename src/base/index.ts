@@ -33,6 +33,7 @@ export * from "./consumer/cancellable-state.ts";
 export * from "./consumer/delays.ts";
 export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";
+export * from "./consumer/outcomes.ts";
 export { outputLimitError, tooManyOutputs } from "./consumer/output-limits.ts";
 export { hasTraceLink, withTraceLink } from "./consumer/trace-link.ts";
 export * from "./consumer/work.ts";

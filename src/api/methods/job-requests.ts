@@ -1,5 +1,5 @@
 /** Checks the requests about jobs. Each function throws `INVALID_ARGUMENT`. */
-import { cancellableStateOf, checkConsumerName, describeValue, invalid } from "#base";
+import { cancellableStateOf, checkConsumerName, checkTenant, describeValue, invalid } from "#base";
 import type { CancelJobsRequest, GetJobCountsRequest, JobState } from "#base";
 import type { GetJobStateRequest, JobPosition, ListJobsRequest, WaitForJobsRequest } from "#base";
 import { waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
@@ -30,6 +30,7 @@ export function withValidJobs(request: WaitForJobsRequest): WaitForJobsRequest {
 export function withValidJobQuery(request: ListJobsRequest): ListJobsRequest {
   const { group, state, only, limit = 0, search = "" } = request;
   checkConsumerName(group);
+  checkTenant(request.tenant);
   listedStateOf(state);
   if (only !== undefined && (state !== "waiting" || (only !== "delayed" && only !== "queued"))) {
     throw invalid('"only" must be delayed or queued, and needs the state waiting');
@@ -55,12 +56,14 @@ export function listedStateOf(given: unknown): JobState {
 
 export function withCancellableState(request: CancelJobsRequest): CancelJobsRequest {
   checkConsumerName(request.group);
+  checkTenant(request.tenant);
   cancellableStateOf(request.state);
   return request;
 }
 
 export function withValidGroup(request: GetJobCountsRequest): GetJobCountsRequest {
   checkConsumerName(request.group);
+  checkTenant(request.tenant);
   return request;
 }
 

@@ -13,6 +13,8 @@ import { utf8Length } from "../utf8.ts";
 
 /** The header in which the server stores a job's id. A client that sets it does not claim the id. */
 export const JOB_ID_HEADER = "proglog-job-id";
+/** The header in which the server stores a job's tenant. */
+export const TENANT_HEADER = "proglog-tenant";
 
 /**
  * `Intl` takes `BST` for Bangladesh time, and `EST` for a zone without daylight saving time. The exceptions are also
@@ -73,10 +75,11 @@ export function changeOfOutput(
     partition,
     assumesPriorities,
   }: Pick<ScheduleChange, "record" | "partition" | "assumesPriorities">,
-  { id, delayMs, atMs, cancel, jobId }: Delay,
+  { id, delayMs, atMs, cancel, jobId, replace, tenant }: Delay,
 ): ScheduleChange {
   const content = cancel === true ? undefined : record;
-  return { record: content, partition, assumesPriorities, id, delayMs, atMs, cancel, jobId };
+  const job = { jobId, replace, tenant };
+  return { record: content, partition, assumesPriorities, id, delayMs, atMs, cancel, ...job };
 }
 
 export function checkChange(change: ScheduleChange): void {
@@ -87,6 +90,7 @@ export function checkChange(change: ScheduleChange): void {
   checkText("dedupeId", dedupeId);
   checkText("jobId", jobId);
   checkText("callToken", change.callToken);
+  checkTenant(change.tenant);
   checkWhole("partition", change.partition, 0, limits.topicPartitionsMax - 1);
   checkWhole("delayMs", delayMs, 0, limits.recordDelayMsMax);
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
@@ -108,6 +112,12 @@ export function checkChange(change: ScheduleChange): void {
   }
   if (change.callToken !== undefined && (jobId === undefined || change.cancel === true)) {
     throw rejected("callToken requires jobId and a record");
+  }
+  if (change.replace === true && (jobId === undefined || change.cancel === true)) {
+    throw rejected("replace requires jobId and a record");
+  }
+  if (change.tenant !== undefined && (jobId ?? cron) === undefined) {
+    throw rejected("tenant requires jobId or cron");
   }
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
@@ -141,6 +151,10 @@ export function checkChange(change: ScheduleChange): void {
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
   }
   checkRecord(record);
+}
+
+export function checkTenant(tenant: unknown): void {
+  checkText("tenant", tenant);
 }
 
 /**

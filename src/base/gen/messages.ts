@@ -1062,7 +1062,7 @@ export interface JobReport {
   readonly partition: number;
   /** The record's offset. */
   readonly offset: number;
-  /** The attempts so far, including a running one. Absent for a finished record. */
+  /** The attempts so far, including a running one. Absent for a finished job that the server does not remember. */
   readonly attempts?: number;
   /** The last error, or why the server has cancelled the job. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
   readonly error?: string;
@@ -1088,6 +1088,16 @@ export interface JobReport {
   readonly priority?: string;
   /** Only from GetJob and ListJobs: when the job was added, in milliseconds since 1970. The server knows that while it remembers the job's id. For other jobs, this is the timestamp of the record, which a delayed job gets when it is due. */
   readonly addedAtMs?: number;
+  /** For an ended job that has run: when its first attempt began, in milliseconds since 1970. */
+  readonly startedAtMs?: number;
+  /** For an ended job: when it ended, in milliseconds since 1970. Like `started_at_ms`, it is known while the server remembers the job. */
+  readonly endedAtMs?: number;
+  /** The message in `error`, without the class, the causes and the stack. */
+  readonly errorMessage?: string;
+  /** Only from GetJob and ListJobs, in a group that stores outcomes: the result of a finished job, as JSON text. */
+  readonly result?: string;
+  /** Only from GetJob and ListJobs: the job's tenant. */
+  readonly tenant?: string;
 }
 
 /** A job's record. Once that is deleted, the job's dead letter takes its place, if you may read the dead-letter queue. */
@@ -1189,6 +1199,8 @@ export interface ListJobsRequest {
   readonly allLetters?: boolean | undefined;
   /** With the state `waiting`: `delayed` lists only the delayed and postponed jobs, which have a `next_attempt_at_ms`, and `queued` only the others. */
   readonly only?: string | undefined;
+  /** Lists only the jobs of this tenant. */
+  readonly tenant?: string | undefined;
 }
 
 export interface ListedJob {
@@ -1220,6 +1232,8 @@ export interface CancelJobsRequest {
   readonly group: string;
   /** Required. One of `waiting`, `delayed`, `retrying` and `dead`, as GetJobCounts counts them. */
   readonly state: string;
+  /** Cancels only the jobs of this tenant. */
+  readonly tenant?: string | undefined;
 }
 
 export interface CancelledJobs {
@@ -1230,6 +1244,25 @@ export interface CancelledJobs {
 export interface GetJobCountsRequest {
   /** Required. The group name. */
   readonly group: string;
+  /** Counts only the jobs of this tenant. */
+  readonly tenant?: string | undefined;
+  /** Asks for `stats`, which always describes the whole group. */
+  readonly stats?: boolean | undefined;
+}
+
+export interface JobStats {
+  /** Whether the group is paused. */
+  readonly paused: boolean;
+  /** The number of workers that are connected. */
+  readonly workers: number;
+  /** Since when the oldest waiting job has been due, in milliseconds since 1970. Absent if no job is waiting. */
+  readonly oldestWaitingAtMs?: number;
+  /** The number of jobs that have finished since the group was created, or migrated from release 0.9.0. */
+  readonly finished: number;
+  /** Like `finished`, for deaths. A redriven job can die again. */
+  readonly dead: number;
+  /** Like `finished`, for cancellations. */
+  readonly cancelled: number;
 }
 
 export interface JobCountsResponse {
@@ -1245,6 +1278,8 @@ export interface JobCountsResponse {
   readonly dead: number;
   /** True if the group does not exist. Its jobs wait until a worker creates it. */
   readonly groupMissing?: boolean;
+  /** Present if the request asks for it. */
+  readonly stats?: JobStats;
 }
 
 export interface ListTransactionsRequest {
@@ -1517,6 +1552,10 @@ export interface ScheduleChange {
   readonly jobId?: string | undefined;
   /** A random string that makes a change with `job_id` safe to retry. A change with the same `job_id` and token returns the job that the first one added, even if that job has ended. */
   readonly callToken?: string | undefined;
+  /** With `job_id`: cancels the unfinished job with that id, and adds this one. If that job is running, it continues, and this one runs afterwards. */
+  readonly replace?: boolean | undefined;
+  /** With `job_id` or `cron`: the job's tenant, of up to 256 bytes. It is stored in the header `proglog-tenant`. */
+  readonly tenant?: string | undefined;
   /** Default: the partition of the key when the record is due, or any partition if the record has no key. */
   readonly partition?: number | undefined;
   /** Whether the client assumed that the topic has priorities when it chose `partition`. If that is wrong, the whole request fails with UNKNOWN_LOG and the detail `has_priorities`. */
@@ -1540,6 +1579,10 @@ export interface WorkResult {
   readonly progress?: string | undefined;
   /** The record that `progress` is about, if a handler runs several records of the lease at once. Default: `offset`. */
   readonly progressOffset?: number | undefined;
+  /** With `done`, in a group that stores outcomes: the job's result, as JSON text of at most 960 KiB. Other text makes the job dead. */
+  readonly result?: string | undefined;
+  /** The message in `error`, without the class, the causes and the stack. Default: all of `error`. */
+  readonly errorMessage?: string | undefined;
 }
 
 /** `from` and `order` are stored with a new group. The other settings apply to the leases and results of this call. If a call reports a result but omits the attempts or delays, the values of the result's lease apply. */
@@ -1561,6 +1604,12 @@ export interface WorkSettings {
   readonly groupConcurrency?: number | undefined;
   /** Marks the group as that of a queue. It then has the topic's job ids, and keeps its progress if it is deleted. */
   readonly queue?: boolean | undefined;
+  /** With `queue`: the group stores how each job ends in the topic `<topic>.<group>.outcomes`, from now on and until that topic is deleted. */
+  readonly outcomes?: boolean | undefined;
+  /** With `queue`: the call gets no job of a tenant that has this many leased jobs. */
+  readonly tenantConcurrency?: number | undefined;
+  /** With `queue`: like `rate_per_second`, for each tenant. */
+  readonly tenantRatePerSecond?: number | undefined;
 }
 
 export interface WorkRequest {

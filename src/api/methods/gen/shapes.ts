@@ -669,6 +669,11 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [14, "cancelled", "bool", { absent: "omitted" }],
     [15, "priority", "string", { absent: "omitted" }],
     [16, "added_at_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+    [17, "started_at_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+    [18, "ended_at_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+    [19, "error_message", "string", { absent: "omitted" }],
+    [20, "result", "string", { absent: "omitted" }],
+    [21, "tenant", "string", { absent: "omitted" }],
   ],
   "JobContent": [
     [1, "key", "bytes", { isOptional: true, absent: "null" }],
@@ -726,6 +731,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [5, "search", "string"],
     [6, "all_letters", "bool"],
     [7, "only", "string", { isOptional: true, absent: "undefined" }],
+    [8, "tenant", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "ListedJob": [
@@ -744,6 +750,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   "CancelJobsRequest": [
     [1, "group", "string", { isRequired: true }],
     [2, "state", "string", { isRequired: true }],
+    [3, "tenant", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "CancelledJobs": [
@@ -751,7 +758,17 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   ],
   "GetJobCountsRequest": [
     [1, "group", "string", { isRequired: true }],
+    [2, "tenant", "string", { isOptional: true, absent: "undefined" }],
+    [3, "stats", "bool", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
+  ],
+  "JobStats": [
+    [1, "paused", "bool"],
+    [2, "workers", "uint32"],
+    [3, "oldest_waiting_at_ms", "uint64", { isMeasured: true, isOptional: true, absent: "omitted" }],
+    [4, "finished", "uint64"],
+    [5, "dead", "uint64"],
+    [6, "cancelled", "uint64"],
   ],
   "JobCountsResponse": [
     [1, "waiting", "uint64"],
@@ -760,6 +777,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [4, "retrying", "uint64"],
     [5, "dead", "uint64"],
     [6, "group_missing", "bool", { absent: "omitted" }],
+    [7, "stats", "message", { message: "JobStats", absent: "omitted" }],
   ],
   "ListTransactionsRequest": [
     [1, "in_topic", "string", { json: "topic" }],
@@ -951,6 +969,8 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [10, "overlap", "string", { absent: "omitted" }],
     [11, "job_id", "string", { absent: "omitted" }],
     [12, "call_token", "string", { absent: "omitted" }],
+    [13, "replace", "bool", { isOptional: true, absent: "omitted" }],
+    [14, "tenant", "string", { isOptional: true, absent: "omitted" }],
     [20, "partition", "uint64", { isOptional: true, absent: "omitted", max: 4294967295 }],
     [25, "assumes_priorities", "bool", { isOptional: true, absent: "omitted" }],
   ],
@@ -970,6 +990,8 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [6, "outputs", "message", { message: "WorkOutput", isList: true, isConverted: true, absent: "omitted" }],
     [7, "progress", "string", { absent: "omitted" }],
     [8, "progress_offset", "uint64", { isOptional: true, absent: "omitted" }],
+    [9, "result", "string", { isOptional: true, absent: "omitted" }],
+    [10, "error_message", "string", { isOptional: true, absent: "omitted" }],
   ],
   "Offsets": [
     [1, "offsets", "uint64", { isList: true }],
@@ -984,6 +1006,9 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [10, "rate_per_second", "double", { isOptional: true, absent: "omitted", min: limits.ratePerSecondMin, max: limits.ratePerSecondMax }],
     [11, "group_concurrency", "uint32", { isOptional: true, absent: "omitted", min: 1, max: limits.groupConcurrencyMax }],
     [12, "queue", "bool", { isOptional: true, absent: "omitted" }],
+    [13, "outcomes", "bool", { isOptional: true, absent: "omitted" }],
+    [14, "tenant_concurrency", "uint32", { isOptional: true, absent: "omitted", min: 1, max: limits.groupConcurrencyMax }],
+    [15, "tenant_rate_per_second", "double", { isOptional: true, absent: "omitted", min: limits.ratePerSecondMin, max: limits.ratePerSecondMax }],
   ],
   "WorkSettings.from": [
     [1, "from_edge", "enum", { words: ["start","end"], hasZeroWord: true }],

@@ -24,7 +24,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
     };
   },
   WorkResult(reader, decoder, fields) {
-    let v0 = "", v1 = 0, v2: unknown, v3: unknown, v4: unknown, v5: unknown, v6: unknown, v7;
+    let v0 = "", v1 = 0, v2: unknown, v3: unknown, v4: unknown, v5: unknown, v6: unknown, v7, v8, v9;
     while (reader.next()) {
       switch (reader.field) {
         case 1: v0 = reader.text(); break;
@@ -35,6 +35,8 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
         case 6: v5 = decoder.readField(fields[5]!, reader, v5); break;
         case 7: v6 = decoder.readField(fields[6]!, reader, v6); break;
         case 8: v7 = reader.safeUint64("progress_offset"); break;
+        case 9: v8 = reader.text(); break;
+        case 10: v9 = reader.text(); break;
         default: reader.skip();
       }
     }
@@ -47,6 +49,8 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
       outputs: v5 === undefined ? undefined : decoder.finish(fields[5]!, v5),
       progress: v6 === undefined ? undefined : decoder.finish(fields[6]!, v6),
       progressOffset: v7,
+      result: v8,
+      errorMessage: v9,
     };
   },
   WorkRequest(reader, decoder, fields) {
@@ -140,7 +144,9 @@ export const ENCODERS: Readonly<Record<string, CompiledEncoder>> = {
     (message["error"] === undefined ? 0 : encoder.field(fields[4]!, message["error"])) +
     (message["outputs"] === undefined ? 0 : encoder.field(fields[5]!, message["outputs"])) +
     (message["progress"] === undefined ? 0 : encoder.field(fields[6]!, message["progress"])) +
-    (message["progressOffset"] === undefined ? 0 : encoder.field(fields[7]!, message["progressOffset"])),
+    (message["progressOffset"] === undefined ? 0 : encoder.field(fields[7]!, message["progressOffset"])) +
+    (message["result"] === undefined ? 0 : encoder.field(fields[8]!, message["result"])) +
+    (message["errorMessage"] === undefined ? 0 : encoder.field(fields[9]!, message["errorMessage"])),
   WorkRequest: (message, encoder, fields) =>
     encoder.field(fields[0]!, message["group"]) +
     encoder.field(fields[1]!, message["worker"]) +

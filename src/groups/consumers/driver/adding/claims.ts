@@ -2,8 +2,8 @@
  * Decides about job ids, and plans the row changes that accompany a record (see `../delays/plans.ts`). A plan can still
  * be rejected, so a row changes only when its record is added to the entry (`Attachment.onAdded`).
  */
-import { encodeReceipt, JOB_ID_HEADER, ProglogError } from "#base";
-import type { RecordInput, ScheduleResult, TopicState } from "#base";
+import { encodeReceipt, JOB_ID_HEADER, ProglogError, TENANT_HEADER } from "#base";
+import type { RecordInput, ScheduleChange, ScheduleResult, TopicState } from "#base";
 import {
   field,
   hasRoomForRows,
@@ -100,7 +100,7 @@ export class Claim implements JobName {
   }
 
   /** The unfinished job that has the id. */
-  holder(): PlannedResult | undefined {
+  holder(_change: ScheduleChange): PlannedResult | undefined {
     const { added, ending } = this.#draft;
     const job =
       added.get(this.#draftKey) ??
@@ -188,13 +188,19 @@ export function placementOf(group: Group, row: number): Placement {
   };
 }
 
-export function withJobId(
-  { key, value, timestampMs, headers = [] }: RecordInput,
-  jobId: string,
+export function withJobHeaders(
+  record: RecordInput,
+  { jobId, tenant }: ScheduleChange,
 ): RecordInput {
-  const others = headers.filter((header) => header.key !== JOB_ID_HEADER);
-  others.push({ key: JOB_ID_HEADER, value: Buffer.from(jobId) });
-  return { key, value, timestampMs, headers: others };
+  if ((jobId ?? tenant) === undefined) return record;
+  const { key, value, timestampMs } = record;
+  const headers = (record.headers ?? []).filter(
+    (header) =>
+      header.key !== JOB_ID_HEADER && (tenant === undefined || header.key !== TENANT_HEADER),
+  );
+  if (tenant !== undefined) headers.push({ key: TENANT_HEADER, value: Buffer.from(tenant) });
+  if (jobId !== undefined) headers.push({ key: JOB_ID_HEADER, value: Buffer.from(jobId) });
+  return { key, value, timestampMs, headers };
 }
 
 export function locatedAt(topic: Topic, placement: Placement): Located {

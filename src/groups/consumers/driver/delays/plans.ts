@@ -34,7 +34,7 @@ import {
   pendingIdOfJob,
   type PlannedResult,
   type Topic,
-  withJobId,
+  withJobHeaders,
 } from "../adding/claims.ts";
 import { transitions } from "#groups/consumers/core";
 
@@ -89,7 +89,7 @@ export function planChanges(
   const firsts = new Map<string, PlannedResult>();
 
   const planUnlessHeld = (change: ScheduleChange, claim: Claim | undefined): PlannedResult => {
-    const holder = claim?.holder();
+    const holder = claim?.holder(change);
     if (holder !== undefined) return holder;
     if (call?.firstAttemptMs !== undefined) claim?.checkRetry(call.firstAttemptMs);
 
@@ -234,9 +234,8 @@ function planChange(
     readonly draft: Draft;
   },
 ): PlannedResult {
-  const { partition, delayMs, cron, timeZone, overlap, jobId } = change;
-  const record =
-    change.record && jobId !== undefined ? withJobId(change.record, jobId) : change.record;
+  const { partition, delayMs, cron, timeZone, overlap } = change;
+  const record = change.record && withJobHeaders(change.record, change);
   const watch = call?.previousSchedules.get(change);
   const hasReceipt = call !== undefined && cron === undefined;
   const placed =
