@@ -340,3 +340,38 @@ test("the first worker chooses the order of a new queue", async () => {
   assert.deepEqual(await queue.counts(), NONE);
   await assert.rejects(queue.work(() => undefined, { order: "partition" }).done, /ordering mode/);
 });
+
+test("deadRetention sets the retention of a new dead-letter queue, and never changes an existing one", async () => {
+  await using server = await startTestServer();
+  const client = server.client();
+  const deadRetention = { ms: HOUR_MS, bytes: 1_000_000 };
+  const retentionOf = async (queue: string): Promise<unknown> =>
+    (await client.describeTopic(`${queue}.${queue}-workers.dead`)).settings["retention.ms"];
+
+  await Promise.all([1, 2, 3].map(() => server.client().queue("mail", { deadRetention })));
+  await client.queue("mail", { deadRetention, create: false });
+  await client.queue("mail");
+  await assert.rejects(client.queue("mail", { deadRetention: { ms: 1_000 } }), {
+    code: "INVALID_ARGUMENT",
+    message: /"mail\.mail-workers\.dead" already exists.*retention\.ms is 3600000 instead of 1000/,
+  });
+  assert.equal(await retentionOf("mail"), "3600000");
+
+  // An earlier call has created the topic, and crashed before it could set the retention.
+  await client.queue("half");
+  await assert.rejects(client.queue("half", { deadRetention, create: false }), {
+    code: "UNKNOWN_LOG",
+    message: /deadRetention/,
+  });
+  await client.changeTopic("half.half-workers.dead", {});
+  await client.queue("half", { deadRetention });
+  assert.equal(await retentionOf("half"), "3600000");
+
+  await client.queue("used");
+  await client.changeTopic("used.used-workers.dead", {});
+  await client.topic("used.used-workers.dead").produce({ value: "letter" });
+  await assert.rejects(client.queue("used", { deadRetention }), /was not changed/);
+
+  await assert.rejects(client.queue("zero", { deadRetention: { ms: 0 } }), /deadRetention/);
+  await assert.rejects(client.describeTopic("zero"), { code: "UNKNOWN_LOG" });
+});

@@ -18,6 +18,7 @@ import type { TopicInfo } from "#base";
 import { Admin } from "../admin/admin.ts";
 import { checkName, type CreateTopicOptions, topicChangeOf } from "../admin/options.ts";
 import { mustBe } from "../worker/options.ts";
+import { deadRetentionOf, ensureDeadRetention } from "./dead-retention.ts";
 import { checkQueueOptions } from "./mistakes.ts";
 import type { QueueContext, QueuePorts } from "./ports.ts";
 import { Queue } from "./queue.ts";
@@ -29,6 +30,7 @@ type QueueName = Pick<QueueContext, "topic" | "group">;
 const OPTIONS = {
   group: true,
   retention: true,
+  deadRetention: true,
   backlogBytesMax: true,
   schema: true,
   create: true,
@@ -51,6 +53,7 @@ export async function openQueue<Input, Output>(
   const codec = ports.codecOf(options.schema);
   const { retention, backlogBytesMax } = options;
   const given = topicChangeOf(topic, { retention, backlogBytesMax });
+  const dead = deadRetentionOf({ topic, group }, options.deadRetention);
   const { ms = limits.queueRetentionMs, keepUnfinished = true, bytes } = retention ?? {};
   const wanted = { priorities: true, retention: { ms, keepUnfinished, bytes }, backlogBytesMax };
 
@@ -64,6 +67,7 @@ export async function openQueue<Input, Output>(
   const needsGroup = existing !== undefined && keepUnfinished && checkKeepsJobs(existing);
   const hasGroup = create && (await tryToCreateGroup(admin, { topic, group }, signal));
   if (needsGroup && !hasGroup) await checkGroupExists(admin, { topic, group }, signal);
+  if (dead !== undefined) await ensureDeadRetention(ports.admin, dead, create, signal);
   const isPrioritized =
     existing === undefined ||
     hasPriorities({ settings: existing.settings, partitionCount: existing.partitions.length });

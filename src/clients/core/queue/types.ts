@@ -21,6 +21,12 @@ export interface QueueSettings extends SignalOptions {
    */
   readonly retention?: TopicRetention | undefined;
   /**
+   * How long a dead job is kept, counted from when it died. This is the retention of the dead-letter queue, so setting
+   * it needs the permission `administer` for that topic.
+   * @defaultValue until the job is retried or cancelled
+   */
+  readonly deadRetention?: TopicRetention | undefined;
+  /**
    * While the unfinished jobs are larger than this, `add` rejects with `RESOURCE_EXHAUSTED`. A job that was added with a
    * delay counts only once it is due.
    * @defaultValue no limit
