@@ -33,7 +33,7 @@ export const QUEUE_BUGS: readonly Mistake[] = [
   {
     name: "total-limit-deletes-letters",
     file: "src/storage/log/retention/unfinished.ts",
-    find: "partition !== 0 || !isDerivedName(topic.name)",
+    find: "partition !== 0 || !isDeadName(topic.name)",
     replace: "true",
     why: "the total size limit deletes the only copy of a failed job",
   },

@@ -2,8 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   deadTopicOf,
+  originOfOutcomes,
+  outcomesTopicOf,
   relationOf,
   settingsForCopies,
+  settingsForOutcomes,
   settingsOfClient,
   sourcesOf,
 } from "./derived-topics.ts";
@@ -84,4 +87,24 @@ test("a client that names the sources of its topic cannot leave one out", () => 
   assert.deepEqual(relationBy("pay.a.dead"), ["derived", "pay.a.dead", "pay"]);
   assert.deepEqual(relationBy("pay.a.dead,news"), ["foreign", "pay.a.dead", "pay"]);
   assert.deepEqual(topicSettingNotices({ "proglog.sources": "pay" }), []);
+});
+
+test("a topic named like an outcomes topic has only the sources that its settings list", () => {
+  const name = "a.g.outcomes";
+  const letters = `${name}.h.dead`;
+  for (const topics of [topicsOf({}), topicsOf({ [name]: {} })]) {
+    assert.deepEqual([sourcesOf(name, topics), sourcesOf(letters, topics)], [[], [name]]);
+    assert.equal(originOfOutcomes(name, topics), undefined);
+  }
+  const own = topicsOf({ [name]: settingsForOutcomes({ id: 7, name: "a" }, topicsOf({})) });
+  assert.deepEqual(sourcesOf(letters, own), [name, "a"]);
+  assert.deepEqual(originOfOutcomes(name, own), { name: "g", topic: "a", topicId: 7 });
+});
+
+test("a client's copy of an outcomes topic keeps its source, but is not the server's", () => {
+  const name = outcomesTopicOf({ topic: LONG, name: GROUP });
+  const own = settingsForOutcomes({ id: 7, name: LONG }, topicsOf({}));
+  assert.equal(originOfOutcomes(name, topicsOf({ [name]: own }))?.topic, LONG);
+  const topics = topicsOf({ [name]: settingsOfClient(name, own) });
+  assert.deepEqual([sourcesOf(name, topics), originOfOutcomes(name, topics)], [[LONG], undefined]);
 });

@@ -1,6 +1,7 @@
 /**
- * A *derived topic* holds records that the server has copied from another topic, its *source*. Dead-letter topics are
- * the only kind so far. All logic that maps derived topics to their sources is in this file.
+ * A *derived topic* holds data that the server has taken from another topic, its *source*. There are two kinds:
+ * dead-letter topics, and the outcomes topics of queues. All logic that maps derived topics to their sources is in this
+ * file.
  *
  * A derived topic's name contains its source's name. So the source can be determined even after it or the consumer
  * group is deleted. Further metadata is stored in topic settings.
@@ -8,8 +9,8 @@
 import { hashBytes } from "./consumer/hash.ts";
 import { rejected } from "./errors.ts";
 import { topicNameCharsMax } from "./limits.ts";
-import { keepsUnfinished } from "./retention.ts";
-import type { TopicLookup, TopicSettings } from "./topic.ts";
+import { keepsUnfinished, RETENTION_SETTINGS, RETENTION_UNFINISHED } from "./retention.ts";
+import type { TopicLookup, TopicSettings, TopicState } from "./topic.ts";
 
 /** A comma-separated list of source topics. It is visible to clients, so that mirrors and exports preserve it. */
 export const SOURCES_SETTING = "proglog.sources";
@@ -38,8 +39,11 @@ const PLANNED = `${DERIVED_NOTE}planned`;
  */
 const RETENTION_START = `${DERIVED_NOTE}retention.start`;
 
-/** Matches `<topic>.<group>.dead`. This is unambiguous, because group names contain no dots. */
-const DEAD_TOPIC = /^(.+)\.([\w-]+)\.dead$/;
+/** Marks an outcomes topic that the server has created. The value is the id of its source. */
+const OUTCOMES_OF = `${DERIVED_NOTE}outcomes`;
+
+/** Matches `<topic>.<group>.<kind>`. This is unambiguous, because group names contain no dots. */
+const DERIVED_TOPIC = /^(.+)\.([\w-]+)\.(dead|outcomes)$/;
 const HASH = /-[0-9a-z]+$/;
 
 const encoder = new TextEncoder();
@@ -63,9 +67,47 @@ function withSuffix(topic: string, suffix: string): string {
   return topic.slice(0, topicNameCharsMax - suffix.length - hash.length) + hash + suffix;
 }
 
-/** Whether the name has the form of a derived topic's name, `<topic>.<group>.dead`. */
+/** Whether the name has the form `<topic>.<group>.dead` or `<topic>.<group>.outcomes`. */
 export function isDerivedName(name: string): boolean {
-  return name.endsWith(".dead") && name.length <= topicNameCharsMax && DEAD_TOPIC.test(name);
+  const hasSuffix = name.endsWith(".dead") || name.endsWith(".outcomes");
+  return hasSuffix && name.length <= topicNameCharsMax && DERIVED_TOPIC.test(name);
+}
+
+export function isDeadName(name: string): boolean {
+  return name.endsWith(".dead") && isDerivedName(name);
+}
+
+/** The group whose outcomes a topic holds. `topicId` tells its source from a later topic with the same name. */
+export interface OutcomesOrigin {
+  readonly name: string;
+  readonly topic: string;
+  readonly topicId: number;
+}
+
+/** Returns undefined unless the server has created the topic to store outcomes. A mirrored copy does not count. */
+export function originOfOutcomes(name: string, topics: TopicLookup): OutcomesOrigin | undefined {
+  const settings = name.endsWith(".outcomes") ? topics.named(name)?.settings : undefined;
+  if (settings === undefined || !(OUTCOMES_OF in settings)) return undefined;
+  const [topic] = listIn(name, settings[SOURCES_SETTING]) ?? [];
+  if (topic === undefined) return undefined;
+  return { name: name.split(".").at(-2) ?? "", topic, topicId: Number(settings[OUTCOMES_OF]) };
+}
+
+/** The settings that link a new outcomes topic to its source. */
+export function settingsForOutcomes(
+  source: Pick<TopicState, "id" | "name">,
+  topics: TopicLookup,
+): TopicSettings {
+  return { ...settingsForCopies("derived", source.name, topics), [OUTCOMES_OF]: String(source.id) };
+}
+
+/** Throws `INVALID_ARGUMENT` for an outcomes topic, so that clients cannot forge outcomes. */
+export function checkNotOutcomes(name: string, topics: TopicLookup): void {
+  const origin = originOfOutcomes(name, topics);
+  if (origin === undefined) return;
+  throw rejected(
+    `clients cannot append to "${name}", where the server stores the outcomes of the queue "${origin.topic}": use another topic`,
+  );
 }
 
 /**
@@ -76,6 +118,9 @@ export function isDerivedName(name: string): boolean {
  * settings cannot rule that out, because mirrors append dead letters without updating the settings.
  * Clients can also append their own records to such a topic, so only a record's headers show whether it was copied from
  * a source.
+ *
+ * A topic named like an outcomes topic has only the sources that its settings list, because applications had such names
+ * before the server used them. Without `topics`, the name decides.
  */
 export function sourcesOf(name: string, topics?: TopicLookup): readonly string[] {
   const sources = new Set<string>();
@@ -94,7 +139,8 @@ function knownSources(name: string, topics: TopicLookup | undefined): readonly s
   const settings = topics?.named(name)?.settings;
   const stored = listIn(name, settings?.[SOURCES_SETTING]) ?? listIn(name, settings?.[SHARED]);
   if (stored !== undefined) return stored;
-  const [, stem = ""] = DEAD_TOPIC.exec(name) ?? [];
+  if (topics !== undefined && !isDeadName(name)) return [];
+  const [, stem = ""] = DERIVED_TOPIC.exec(name) ?? [];
   if (settings !== undefined && name.length === topicNameCharsMax) {
     const start = stem.replace(HASH, "");
     for (const other of topics?.listed?.names ?? []) {
@@ -106,7 +152,7 @@ function knownSources(name: string, topics: TopicLookup | undefined): readonly s
 
 /**
  * Parses the setting that lists the sources of the topic `name`, separated by commas. The list must form a chain:
- * `name` must be a dead-letter topic name for the first source, the first source for the second, and so on. For
+ * `name` must be a derived topic's name for the first source, the first source for the second, and so on. For
  * example, `a.g.dead.h.dead` may list `a.g.dead,a`. Returns undefined for any other list, so that a client cannot
  * supply a false one to conceal where the records came from.
  */
@@ -117,8 +163,8 @@ function listIn(name: string, setting: string | undefined): readonly string[] | 
 }
 
 function isSourceOf(name: string, topic: string): boolean {
-  const group = DEAD_TOPIC.exec(name)?.[2];
-  return group !== undefined && deadTopicOf({ topic, name: group }) === name;
+  const match = DERIVED_TOPIC.exec(name);
+  return match !== null && withSuffix(topic, `.${match[2]}.${match[3]}`) === name;
 }
 
 /**
@@ -154,7 +200,7 @@ export function settingsForCopies(
 /**
  * Returns the settings to apply when a client creates or changes a topic with the settings `given`. `present` holds the
  * current settings, and is undefined for a new topic. Throws `INVALID_ARGUMENT` if the client tries to change the
- * sources of a derived topic.
+ * sources of a derived topic, or the retention of an outcomes topic.
  */
 export function settingsOfClient(
   name: string,
@@ -174,6 +220,7 @@ export function settingsOfClient(
     setting.startsWith(DERIVED_NOTE) || (isDerived && setting === SOURCES_SETTING);
   const settings = Object.fromEntries(Object.entries(given).filter(([each]) => !isKept(each)));
   if (present === undefined) return { ...settings, [FOREIGN]: "true" };
+  if (OUTCOMES_OF in present) checkRetentionKept(name, settings, present);
   const expiry = expiryOf(present);
   const { "retention.ms": retention, ...others } = settings;
   if (expiry === undefined || retention === undefined) return settings;
@@ -185,6 +232,15 @@ export function settingsOfClient(
   // displays the expiry and is not stored, so removing it would change nothing. Store -1 (keep forever) instead, which
   // disables the expiry.
   return { ...others, "retention.ms": retention === "" ? "-1" : retention };
+}
+
+function checkRetentionKept(name: string, given: TopicSettings, present: TopicSettings): void {
+  for (const setting of [...RETENTION_SETTINGS, RETENTION_UNFINISHED, "cleanup.policy"]) {
+    if ((given[setting] ?? present[setting]) === present[setting]) continue;
+    throw rejected(
+      `${setting} of "${name}" cannot be changed, because outcomes have the retention of their queue: change the queue's topic instead`,
+    );
+  }
 }
 
 /**

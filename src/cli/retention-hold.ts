@@ -1,5 +1,5 @@
 /** For `topic describe`: finds the consumer group whose unfinished records keep retention from deleting old records. */
-import { isDerivedName, printable, waitsForWorkers } from "#base";
+import { isDeadName, printable, waitsForWorkers } from "#base";
 import type { RetentionHold, TopicInfo } from "#base";
 import * as limits from "./limits.ts";
 import type { OperatorContext } from "./operator.ts";
@@ -13,7 +13,7 @@ export async function holdIn(
   context: OperatorContext,
   { name, settings }: TopicInfo,
 ): Promise<RetentionHold | undefined> {
-  if (!waitsForWorkers(settings) && !isDerivedName(name)) return undefined;
+  if (!waitsForWorkers(settings) && !isDeadName(name)) return undefined;
   const timeout = AbortSignal.timeout(limits.describeTransactionsTimeoutMs);
   const signal = AbortSignal.any([context.signal, timeout]);
   const listed = await context

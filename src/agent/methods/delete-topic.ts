@@ -17,13 +17,14 @@ import {
 } from "#base";
 import type { GroupKind } from "#base";
 import type { Replica } from "#cluster/replica";
-import { isDamage } from "#groups/consumers/driver";
+import { type Consumers, isDamage } from "#groups/consumers/driver";
 import type { SchemaRegistry } from "#schemas/registry";
 import type { CallAccess } from "#server/service";
 import type { LeaderMethods, SomeHandlers } from "./leader-methods.ts";
 
 interface Parts {
   readonly replica: Replica;
+  readonly consumers: Pick<Consumers, "followTopic">;
   readonly methods: Pick<LeaderMethods, "handlerOf">;
   readonly registry: Pick<SchemaRegistry, "call" | "topicsWithSubjects">;
 }
@@ -49,6 +50,7 @@ export function deleteTopicMethod(parts: Parts): SomeHandlers {
         );
       }
       await replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });
+      await parts.consumers.followTopic(name);
       return {};
     },
   };

@@ -2,6 +2,7 @@
 import {
   cancellableStateOf,
   deadTopicOf,
+  outcomesTopicOf,
   ProglogError,
   UNNAMED_SENDER,
   withPrincipal,
@@ -76,12 +77,14 @@ function callerOf(
   access: CallAccess | undefined,
   sender: Sender,
   hasGate: boolean,
-): JobChanger {
+): JobChanger & { readonly mayReadOutcomes: () => boolean } {
   const { consume, produce, changeGroup } = OPERATIONS;
+  const mayRead = (derived: string): boolean =>
+    access?.withPermission(consume).allows(derived) ?? !hasGate;
   return {
     ...withPrincipal(sender, access?.caller.subject ?? ""),
-    mayReadLetters: () =>
-      access?.withPermission(consume).allows(deadTopicOf({ name, topic })) ?? !hasGate,
+    mayReadLetters: () => mayRead(deadTopicOf({ name, topic })),
+    mayReadOutcomes: () => mayRead(outcomesTopicOf({ name, topic })),
     rejection: (need) => {
       if (access === undefined) return hasGate ? unidentified() : undefined;
       const mayProduce = access.withPermission(produce);

@@ -1,5 +1,5 @@
 /** What the disk warnings say about the records that groups keep retention from deleting. */
-import { isDerivedName } from "#base";
+import { isDeadName } from "#base";
 import type { GroupBacklog, KeptSurvey } from "#cluster/replica";
 import { topicNameCharsMax } from "../../base/limits.ts";
 import { size } from "./wording.ts";
@@ -17,7 +17,7 @@ function causeOf({ topic, group }: GroupBacklog): string {
   if (group === undefined) return "while the consumer groups are not loaded";
   if (group === "") return "because it has no consumer group";
   const name = group.slice(0, topicNameCharsMax);
-  return isDerivedName(topic) ? `of dead letters for the group ${name}` : `for the group ${name}`;
+  return isDeadName(topic) ? `of dead letters for the group ${name}` : `for the group ${name}`;
 }
 
 /** Returns undefined unless kept records are the main use of the disk. */
@@ -25,7 +25,7 @@ export function keptAdvice(survey: KeptSurvey | undefined): string | undefined {
   const [largest] = survey?.largest ?? [];
   if (largest === undefined || survey?.isMainUse !== true) return undefined;
   const { topic, group } = largest;
-  if (isDerivedName(topic)) {
+  if (isDeadName(topic)) {
     return `Redrive the dead letters that you need, and wait until the group has finished them. Then delete all letters with proglog topic truncate ${topic}. Otherwise, enlarge the disk.`;
   }
   const remedy = group

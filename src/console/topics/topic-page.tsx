@@ -4,7 +4,7 @@ import {
   backlogLimitOf,
   checkTopicName,
   DEFAULT_TOPIC,
-  isDerivedName,
+  isDeadName,
   waitsForWorkers,
   printable,
   unknownTopic,
@@ -123,7 +123,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       {header}
       <Problem error={error ?? permissions.error} />
       {data && name !== DEFAULT_TOPIC && <OpenTransaction topic={name} />}
-      {data && (waitsForWorkers(data.topic.settings) || isDerivedName(name)) && (
+      {data && (waitsForWorkers(data.topic.settings) || isDeadName(name)) && (
         <HeldRecords topic={name} />
       )}
       {data && <CompactionProblem topic={data.topic} />}

@@ -3,6 +3,7 @@ import type { RequestedTarget, RequestedTopic } from "#api/codecs";
 import {
   acknowledgedEnd,
   checkNotInternal,
+  checkNotOutcomes,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   isInternalName,
@@ -42,7 +43,7 @@ export function partitionIn({
 
 /**
  * The partition for an append. The leader finds out whether the topic exists. Throws `PERMISSION_DENIED`,
- * `INVALID_ARGUMENT` for an internal topic, and the errors of `partitionIn`.
+ * `INVALID_ARGUMENT` for an internal or outcomes topic, and the errors of `partitionIn`.
  */
 export function targetOf(
   request: RequestedTarget,
@@ -52,6 +53,7 @@ export function targetOf(
   const { log, partition } = request;
   access?.check(log);
   checkNotInternal(log, topics);
+  checkNotOutcomes(log, topics);
   // A reserved name passes the check above only if a user's topic has that name. Drop the request's `create` flag in
   // that case. Otherwise, if the user's topic were deleted in the meantime, this append would create an internal topic.
   return partitionIn(isInternalName(log) ? { log, partition } : request);
@@ -84,7 +86,7 @@ export function tailsOf(
   // the topic was deleted and recreated.
   const known = request.linearizable === true ? undefined : tails.topics.partition(of);
   const isMeant = known !== undefined && epochFits(known, request);
-  return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
+  return isMeant ? tails.of(known) : findTails(tails, of, request, access, signal);
 }
 
 /**
@@ -138,10 +140,13 @@ async function findTails(
   tails: Tails,
   of: TopicPartition,
   request: RequestedTopic,
+  access: Access,
   signal: () => AbortSignal,
 ): Promise<PartitionTails> {
   await tails.topics.readBarrier(signal());
   const found = findPartition(tails.topics, of);
+  // Access to an outcomes topic does not extend to a client's topic that has taken its name meanwhile.
+  access?.check(of.topic);
   if (epochFits(found, request)) return tails.of(found);
   const { topic } = of;
   const message = `the topic "${topic}" was deleted, and a new topic was created with the same name`;

@@ -13,7 +13,7 @@
  * The rest is for operators' commands and for the entries that delete records, which are never rejected. Whatever the
  * free space, a topic also rejects records while it exceeds its `backlog.bytes.max`.
  */
-import { backlogLimitOf, isDerivedName, isInternalTopic, limitError, ProglogError } from "#base";
+import { backlogLimitOf, isDeadName, isInternalTopic, limitError, ProglogError } from "#base";
 import type { DiskUse, Room } from "#base";
 import type { Partition } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -171,7 +171,7 @@ function backlogError({ limit, backlog, takenBytes, bytesMax }: BacklogLimit): P
   const command =
     limit === "backlog_bytes" ? "reset or delete the group" : "reset the group to the end";
   const remedy = `run or repair its consumers, or ${command}`;
-  const cause = isDerivedName(topic)
+  const cause = isDeadName(topic)
     ? "of dead letters: let the group finish those that you redrive, then truncate that topic"
     : group === ""
       ? "because it has no consumer group: start a consumer, or set retention.unfinished=delete"

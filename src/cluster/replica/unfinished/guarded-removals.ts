@@ -7,7 +7,7 @@
  * If the progress is unavailable, nothing is removed from the topics that wait for groups.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC_ID, isDerivedName, keepsUnfinished, ProglogError } from "#base";
+import { DEFAULT_TOPIC_ID, isDeadName, keepsUnfinished, ProglogError } from "#base";
 import type {
   GroupKinds,
   GroupProgress,
@@ -97,7 +97,7 @@ export class GuardedRemovals {
     const partitions: Partition[] = [];
     let looks = 0;
     for (const topic of table.all) {
-      if (!isDerivedName(topic.name)) continue;
+      if (!isDeadName(topic.name)) continue;
       if (++looks % logLimits.looksPerTurn === 0) await nextTurn();
       const [first] = topic.partitions;
       if (first === undefined || keptLetters(first, table) === undefined) continue;

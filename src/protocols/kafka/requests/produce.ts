@@ -9,6 +9,7 @@ import {
   freeBuffer,
   isCompressed,
   isInternalName,
+  originOfOutcomes,
   isTransactionalBatch,
   hasAppendTimes,
   ProglogError,
@@ -140,7 +141,10 @@ function partitionOf(
 ): PartitionReader | number {
   if (topic === undefined) return KAFKA_ERROR.unknownTopicId;
   if (isInternalName(topic, call.topics)) return KAFKA_ERROR.invalidTopic;
-  return call.partition(topic, index, access);
+  const found = call.partition(topic, index, access);
+  const isOutcomes =
+    typeof found !== "number" && originOfOutcomes(topic, call.topics) !== undefined;
+  return isOutcomes ? KAFKA_ERROR.invalidTopic : found;
 }
 
 function rejectionOf(version: number, acks: number): number | undefined {

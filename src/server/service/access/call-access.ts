@@ -3,8 +3,10 @@ import {
   assert,
   DEFAULT_TOPIC,
   internalContentOf,
+  isDeadName,
   isDerivedName,
   isInternalName,
+  originOfOutcomes,
   ProglogError,
   QUOTAS_TOPIC,
   sourceIdOfDelayed,
@@ -456,13 +458,27 @@ export class CallAccess {
   #rejectionOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
     const { caller } = this;
     const error = caller.rejection(actions, topic);
-    if (error !== undefined || !this.#isSourceDenied(actions, topic)) return error;
+    if (error !== undefined) return this.#isInherited(actions, topic) ? undefined : error;
+    if (!this.#isSourceDenied(actions, topic)) return undefined;
     const isLeft = (action: Action): boolean =>
       caller.rejection(ALONE[action], topic) === undefined &&
       !this.#isSourceDenied(ALONE[action], topic);
     if (actions.some(isLeft)) return undefined;
     return denied(
-      `${caller.subject} does not have ${actions.join(" or ")} permission on ${topic}: it is a dead-letter topic, and the ACL denies access to its source topic`,
+      `${caller.subject} does not have ${actions.join(" or ")} permission on ${topic}: it is ${isDeadName(topic) ? "a dead-letter" : "an outcomes"} topic, and the ACL denies access to its source topic`,
+    );
+  }
+
+  /** An outcomes topic has the permissions of its queue, except `produce` and those that a line denies for it. */
+  #isInherited(actions: readonly Action[], topic: string): boolean {
+    const { topics } = this.#context;
+    const origin = topics && originOfOutcomes(topic, topics);
+    if (origin === undefined || this.#context.nameOf(origin.topicId) !== origin.topic) return false;
+    return actions.some(
+      (action) =>
+        action !== "produce" &&
+        this.#has(ALONE[action], origin.topic) &&
+        !this.#isDenied(ALONE[action], topic),
     );
   }
 

@@ -1,7 +1,7 @@
 /** Decides which partitions retention may delete from only as far as their groups have finished them. */
 import {
   CONSUMERS_TOPIC,
-  isDerivedName,
+  isDeadName,
   isInternalTopic,
   keepsUnfinished,
   relationOf,
@@ -56,7 +56,7 @@ export function keptLetters(
   { topic, partition }: Partition,
   topics: TopicLookup,
 ): "always" | "for-group" | undefined {
-  if (partition !== 0 || !isDerivedName(topic.name)) return undefined;
+  if (partition !== 0 || !isDeadName(topic.name)) return undefined;
   const [source = ""] = sourcesOf(topic.name, topics);
   if (relationOf(topic, source) === "foreign") return undefined;
   const both = [topic.settings, topics.named(source)?.settings];

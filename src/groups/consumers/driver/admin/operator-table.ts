@@ -175,6 +175,8 @@ export class OperatorTable implements ConsumerTable {
       return group;
     });
     if (!deleted.isDeleted) return;
+    // After a failure, the next sweep tries again.
+    await this.#groups.outcomeTopics.leave(deleted).catch(failureOf);
     await this.#groups.deadTopics.leave(deleted).catch((caught: unknown) => {
       const cause = failureOf(caught);
       throw new ProglogError(

@@ -6,13 +6,13 @@ import {
   detach,
   expiryOf,
   isCompressed,
+  limitsForCopies,
   mayExpire,
   notesOfCreation,
   ownerOfDerived,
   plannedExpiryOf,
   ProglogError,
   RecordCursor,
-  recordLimitOf,
   relationOf,
   retentionOf,
   settingsForCopies,
@@ -27,7 +27,6 @@ import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
 import { isLetterOf, originOfLetter } from "./dead-letter.ts";
-import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 
@@ -136,12 +135,8 @@ export class DeadTopics {
       const topicId = this.#topicOf(group)?.id;
       const relation = topicId === undefined ? "derived" : "shared";
       const settings = settingsForCopies(relation, group.topic, topics);
-      const hasLarge =
-        recordLimitOf(topics.withId(group.topicId)?.settings) > baseLimits.recordBytesMax;
       const notes = {
-        // Raise the record size limit if the source topic allows large records. The server's own dead-letter writes
-        // ignore this limit, but a mirror or an import of the dead-letter topic would be subject to it.
-        ...(hasLarge && { "max.message.bytes": String(baseLimits.largeRecordBytesMax) }),
+        ...limitsForCopies(topics.withId(group.topicId)?.settings),
         ...notesOfCreation(group.owner, clock.now()),
         ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
       };
