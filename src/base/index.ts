@@ -35,6 +35,7 @@ export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";
 export * from "./consumer/outcomes.ts";
 export { outputLimitError, tooManyOutputs } from "./consumer/output-limits.ts";
+export * from "./consumer/released-headers.ts";
 export { hasTraceLink, withTraceLink } from "./consumer/trace-link.ts";
 export * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";

@@ -318,6 +318,8 @@ export const letterRangesMax = 1_000;
  */
 export const scheduleChangesMax = 1_000;
 export const scheduleCronsMax = 10;
+/** The shortest interval of a schedule. Each occurrence writes the schedule again. */
+export const scheduleEveryMsMin = 1_000;
 /** The maximum length of a delayed record's id, `dedupeId`, cron expression or time zone. */
 export const scheduleTextBytesMax = 256;
 /**

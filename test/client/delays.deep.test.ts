@@ -175,7 +175,7 @@ for (const [kind, client] of [
       [{ at: 1, delayMs: 1 }, /mutually exclusive/],
       [{ cron: "* * * * *" }, /cron requires an id/],
       [{ delayMs: 1, overlap: "skip" }, /overlap .* can only be used with cron/],
-      [{ id: "a", cron: "@daily", overlap: "wait" }, /overlap must be "skip"/],
+      [{ id: "a", cron: "@daily", overlap: "never" }, /overlap must be "skip"/],
       [{ id: "a", cron: "61 * * * *" }, /cron "61/],
       [{ id: "a", cron: "* * * * *", timeZone: "Mars" }, /timeZone "Mars"/],
       [{ id: "a", cron: "* * * * *", timezone: "UTC" }, /timeZone/],

@@ -16,6 +16,8 @@ export const JOB_ID_HEADER = "proglog-job-id";
 /** The header in which the server stores a job's tenant. */
 export const TENANT_HEADER = "proglog-tenant";
 
+const OVERLAPS = ["allow", "skip", "wait"];
+
 /**
  * `Intl` takes `BST` for Bangladesh time, and `EST` for a zone without daylight saving time. The exceptions are also
  * unambiguous names of IANA time zones.
@@ -36,9 +38,14 @@ export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   checkTopicName(topic);
   checkNotInternal(topic);
   checkWhole("the number of changes", changes.length, 1, limits.scheduleChangesMax);
-  const crons = changes.filter(({ cron }) => cron !== undefined).length;
-  checkWhole("the number of changes with cron", crons, 0, limits.scheduleCronsMax);
+  const crons = changes.filter(isRecurring).length;
+  checkWhole("the number of changes with cron or everyMs", crons, 0, limits.scheduleCronsMax);
   for (const change of changes) checkChange(change);
+}
+
+/** Whether the change sets a schedule. */
+export function isRecurring({ cron, everyMs }: ScheduleChange): boolean {
+  return (cron ?? everyMs) !== undefined;
 }
 
 /** Names a pending record in one of three ways. `id` is empty unless it is used. */
@@ -83,7 +90,8 @@ export function changeOfOutput(
 }
 
 export function checkChange(change: ScheduleChange): void {
-  const { record, id, delayMs, atMs, cron, timeZone, dedupeId, dedupeMs, jobId } = change;
+  const { record, id, delayMs, atMs, cron, everyMs, timeZone, dedupeId, dedupeMs, jobId } = change;
+  const rule = everyMs === undefined ? "cron" : "everyMs";
   checkText("id", id);
   checkText("cron", cron);
   checkText("timeZone", timeZone);
@@ -94,6 +102,7 @@ export function checkChange(change: ScheduleChange): void {
   checkWhole("partition", change.partition, 0, limits.topicPartitionsMax - 1);
   checkWhole("delayMs", delayMs, 0, limits.recordDelayMsMax);
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
+  checkWhole("everyMs", everyMs, limits.scheduleEveryMsMin, limits.recordDelayMsMax);
   checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
   if (timeZone !== undefined && cron === undefined) throw rejected("timeZone requires cron");
   if (timeZone !== undefined && AMBIGUOUS_ZONE.test(timeZone)) {
@@ -101,14 +110,17 @@ export function checkChange(change: ScheduleChange): void {
       `timeZone "${timeZone}" is an ambiguous abbreviation: use a name such as Europe/London`,
     );
   }
-  if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined)) {
-    throw rejected('overlap must be "skip" and can only be used with cron');
+  const { overlap } = change;
+  if (overlap !== undefined && !(OVERLAPS.includes(overlap) && isRecurring(change))) {
+    throw rejected(
+      'overlap must be "skip", "wait" or "allow", and can only be used with cron or everyMs',
+    );
   }
   if (dedupeMs !== undefined && dedupeId === undefined) {
     throw rejected("dedupeMs requires dedupeId");
   }
-  if (jobId !== undefined && (id ?? cron) !== undefined) {
-    throw rejected("jobId cannot be combined with id or cron");
+  if (jobId !== undefined && (id ?? cron ?? everyMs) !== undefined) {
+    throw rejected(`jobId cannot be combined with id or ${rule}`);
   }
   if (change.callToken !== undefined && (jobId === undefined || change.cancel === true)) {
     throw rejected("callToken requires jobId and a record");
@@ -116,10 +128,10 @@ export function checkChange(change: ScheduleChange): void {
   if (change.replace === true && (jobId === undefined || change.cancel === true)) {
     throw rejected("replace requires jobId and a record");
   }
-  if (change.tenant !== undefined && (jobId ?? cron) === undefined) {
-    throw rejected("tenant requires jobId or cron");
+  if (change.tenant !== undefined && (jobId ?? cron ?? everyMs) === undefined) {
+    throw rejected("tenant requires jobId, cron or everyMs");
   }
-  const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
+  const times = [delayMs, atMs, cron, everyMs].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
     const isNamed = (id ?? jobId) !== undefined;
     if (isNamed && times === 0 && (record ?? dedupeId) === undefined) return;
@@ -131,7 +143,8 @@ export function checkChange(change: ScheduleChange): void {
     throw rejected("each schedule change must either include a record or set cancel");
   }
   if (times > 1) {
-    throw rejected("delayMs, at and cron are mutually exclusive: set only one of them");
+    const names = everyMs === undefined ? "delayMs, at and cron" : "delayMs, at, cron and everyMs";
+    throw rejected(`${names} are mutually exclusive: set only one of them`);
   }
   if (times === 0 && id !== undefined) {
     throw rejected("id requires delayMs, at or cron: to drop duplicates, use dedupeId");
@@ -139,12 +152,13 @@ export function checkChange(change: ScheduleChange): void {
   if (times === 0 && (dedupeId ?? jobId) === undefined) {
     throw rejected("set delayMs, at, cron or dedupeId, or a jobId");
   }
-  if (cron !== undefined && id === undefined) {
-    throw rejected("cron requires an id, so that the schedule can be replaced or cancelled");
+  if (isRecurring(change) && id === undefined) {
+    throw rejected(`${rule} requires an id, so that the schedule can be replaced or cancelled`);
   }
   const bytes = recordBytes(record);
   const headers = record.headers?.length ?? 0;
-  const headersMax = limits.delayedHeadersMax - (jobId === undefined ? 0 : 1);
+  const headersMax =
+    limits.delayedHeadersMax - Number(jobId !== undefined) - Number(change.tenant !== undefined);
   if (bytes > limits.delayedRecordBytesMax || headers > headersMax) {
     const option = jobId === undefined ? "a delay or a dedupeId" : "a jobId";
     const message = `a record with ${option} is limited to ${limits.delayedRecordBytesMax} bytes and ${headersMax} headers, but this record's size is ${bytes} bytes and its header count is ${headers}`;

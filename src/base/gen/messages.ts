@@ -550,16 +550,18 @@ export interface DelayedRecord {
   readonly value: string | null;
   /** The size of the whole record. */
   readonly sizeBytes: number;
-  /** The cron expression. Empty unless it is a schedule. */
+  /** The cron expression. Empty unless it is a schedule without `every_ms`. */
   readonly cron: string;
   /** The IANA time zone in which `cron` is evaluated. */
   readonly timeZone: string;
   /** Why the leader could not append the record on time. Usually empty; otherwise the leader retries at `at_ms`. */
   readonly problem: string;
-  /** "skip" for a schedule that skips occurrences while the previous one is unfinished. */
+  /** "wait" or "skip" for a schedule whose occurrences do not overlap. */
   readonly overlap?: string;
   /** The `job_id` with which the record was added, if any. */
   readonly jobId?: string;
+  /** The interval of a schedule that has no `cron`. */
+  readonly everyMs?: number;
 }
 
 export interface DelayedRecords {
@@ -624,16 +626,18 @@ export interface PendingMessage {
   readonly timestampMs: number;
   /** The target partition. Not set if the key determines the partition. */
   readonly partition: number | null;
-  /** The cron expression. Empty unless it is a schedule. */
+  /** The cron expression. Empty unless it is a schedule without `every_ms`. */
   readonly cron: string;
   /** The IANA time zone in which `cron` is evaluated. */
   readonly timeZone: string;
   /** Why the leader could not append the record when it was due. It retries at `at_ms`. Usually empty. */
   readonly problem: string;
-  /** "skip" for a schedule that skips occurrences while the previous one is unfinished. */
+  /** "wait" or "skip" for a schedule whose occurrences do not overlap. */
   readonly overlap?: string;
   /** The `job_id` with which the record was added, if any. */
   readonly jobId?: string;
+  /** The interval of a schedule that has no `cron`. */
+  readonly everyMs?: number;
 }
 
 export interface GetPendingResponse {
@@ -1526,7 +1530,7 @@ export interface TopicInfo {
   readonly partitions: readonly PartitionInfo[];
 }
 
-/** A record needs `job_id`, `dedupe_id`, or one of `delay_ms`, `at_ms` and `cron`. */
+/** A record needs `job_id`, `dedupe_id`, or one of `delay_ms`, `at_ms`, `cron` and `every_ms`. */
 export interface ScheduleChange {
   /** The record to append. */
   readonly record?: RecordInput | undefined;
@@ -1538,7 +1542,7 @@ export interface ScheduleChange {
   readonly delayMs?: number | undefined;
   /** When the record is due, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
-  /** A five-field cron expression. The record is appended at each matching time. Requires `id`. */
+  /** A cron expression with five fields, or six if the first is the second. The record is appended at each matching time. Requires `id`. */
   readonly cron?: string | undefined;
   /** The time zone of `cron`. Default: "UTC". */
   readonly timeZone?: string | undefined;
@@ -1546,7 +1550,7 @@ export interface ScheduleChange {
   readonly dedupeId?: string | undefined;
   /** The deduplication window for `dedupe_id`. Default: one hour. */
   readonly dedupeMs?: number | undefined;
-  /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. The suffix ";skip" in `cron` has the same effect. */
+  /** For a schedule. With "allow", the default, every occurrence is appended. With "wait", which queues use, an occurrence is skipped while another one is waiting. With "skip", it is skipped while a consumer group has not finished the previous one. With those two, occurrences run one at a time. The suffix ";skip" in `cron` means "skip". */
   readonly overlap?: string | undefined;
   /** The change is dropped until the job with this id has ended in the topic's oldest group. It excludes `id` and `cron`. A `cron` of ";job" is ignored. */
   readonly jobId?: string | undefined;
@@ -1554,8 +1558,10 @@ export interface ScheduleChange {
   readonly callToken?: string | undefined;
   /** With `job_id`: cancels the unfinished job with that id, and adds this one. If that job is running, it continues, and this one runs afterwards. */
   readonly replace?: boolean | undefined;
-  /** With `job_id` or `cron`: the job's tenant, of up to 256 bytes. It is stored in the header `proglog-tenant`. */
+  /** With `job_id` or a schedule: the job's tenant, of up to 256 bytes. It is stored in the header `proglog-tenant`. */
   readonly tenant?: string | undefined;
+  /** Instead of `cron`: the record is appended at each multiple of this interval since 1970. At least 1,000. */
+  readonly everyMs?: number | undefined;
   /** Default: the partition of the key when the record is due, or any partition if the record has no key. */
   readonly partition?: number | undefined;
   /** Whether the client assumed that the topic has priorities when it chose `partition`. If that is wrong, the whole request fails with UNKNOWN_LOG and the detail `has_priorities`. */

@@ -32,7 +32,7 @@ import { readTopic } from "./topics.ts";
 export const OUTPUT_FIELDS: readonly Field[] = [
   ...fieldsOf("WorkOutput").filter(({ name }) => name === "topic"),
   ...fieldsOf("ScheduleChange").filter(
-    ({ name }) => !/^(cron|timeZone|dedupe|callToken)/.test(name),
+    ({ name }) => !/^(cron|everyMs|timeZone|dedupe|callToken)/.test(name),
   ),
 ];
 

@@ -370,6 +370,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [8, "problem", "string"],
     [9, "overlap", "string", { absent: "omitted" }],
     [10, "job_id", "string", { absent: "omitted" }],
+    [11, "every_ms", "uint64", { isMeasured: true, absent: "omitted" }],
   ],
   "DelayedRecords": [
     [1, "count", "uint64"],
@@ -412,6 +413,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [10, "problem", "string"],
     [11, "overlap", "string", { absent: "omitted" }],
     [12, "job_id", "string", { absent: "omitted" }],
+    [13, "every_ms", "uint64", { isMeasured: true, absent: "omitted" }],
   ],
   "GetPendingResponse": [
     [1, "record", "message", { message: "PendingMessage", isOptional: true, absent: "null" }],
@@ -971,6 +973,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [12, "call_token", "string", { absent: "omitted" }],
     [13, "replace", "bool", { isOptional: true, absent: "omitted" }],
     [14, "tenant", "string", { isOptional: true, absent: "omitted" }],
+    [15, "every_ms", "uint64", { isOptional: true, absent: "omitted", max: limits.recordDelayMsMax }],
     [20, "partition", "uint64", { isOptional: true, absent: "omitted", max: 4294967295 }],
     [25, "assumes_priorities", "bool", { isOptional: true, absent: "omitted" }],
   ],

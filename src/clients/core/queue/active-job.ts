@@ -1,4 +1,10 @@
-import { PRIORITIES, PRIORITY_PARTITIONS } from "#base";
+import {
+  ADDED_AT_HEADER,
+  occurrenceOf,
+  PRIORITIES,
+  PRIORITY_PARTITIONS,
+  SCHEDULE_HEADER,
+} from "#base";
 import type { Priority } from "#base";
 import type { JobPosition } from "../jobs/job-types.ts";
 import type { Delivery, OutputTopic } from "../worker/consumer-types.ts";
@@ -34,6 +40,17 @@ export class HandledJob<Data> implements ActiveJob<Data> {
   static positionOf(job: object, topic: string): JobPosition | undefined {
     const isOwn = #queue in job && job.#queue.topic === topic;
     return isOwn ? positionOf(job.#queue, job.#record) : undefined;
+  }
+
+  get addedAt(): Date {
+    const text = this.#record.headerText(ADDED_AT_HEADER) ?? "";
+    return new Date(/^\d{1,15}$/.test(text) ? Number(text) : this.#record.timestampMs);
+  }
+
+  get schedule(): ActiveJob<Data>["schedule"] {
+    const header = this.#record.headers.findLast(({ key }) => key === SCHEDULE_HEADER);
+    const occurrence = occurrenceOf(header?.value);
+    return occurrence && { id: occurrence.id, at: new Date(occurrence.atMs) };
   }
 
   get signal(): AbortSignal {

@@ -95,7 +95,9 @@ function retryHeaders(
 }
 
 /** Ignores invalid headers, which any producer can write. The server would reject them, and so stop the worker. */
-export function retriesOf(record: Delivery): Backoff & Pick<AddOptions, "attempts"> {
+export function retriesOf(
+  record: Pick<Delivery, "headerText" | "key" | "headers">,
+): Backoff & Pick<AddOptions, "attempts"> {
   const range = record.headerText(BACKOFF_HEADER)?.split("-");
   const delayMsMin = numberIn(range?.[0], 0, limits.laneDelayMsMax);
   return {

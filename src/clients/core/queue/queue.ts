@@ -23,6 +23,7 @@ import { givenId, hasStamp, idOf, matchesStamp, referenceOfId } from "./job-ids.
 import { checkHasData, checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
 import { fieldsOf, JOB_OPTIONS, type JobFields, type NewChange, submitJobs } from "./new-jobs.ts";
 import { contexts, type QueueContext } from "./ports.ts";
+import { scheduleOf, setSchedule } from "./schedules.ts";
 import type {
   ActiveJob,
   AddedJob,
@@ -342,14 +343,14 @@ export class Queue<Input = unknown, Output = Input> {
   }
 
   /**
-   * Adds a job with this data at each time that `cron` matches. It replaces a schedule with the same id, so every process
-   * can call it at startup. Schedules have their own ids, which the calls for jobs do not take.
+   * Adds a job with this data at each time that `cron` matches, or every `everyMs`. It replaces a schedule with the same
+   * id, so every process can call it at startup. Schedules have their own ids, which the calls for jobs do not take.
    *
    * @throws `INVALID_ARGUMENT` for invalid data or options.
    * @example
    * ```ts
    * const reports = await client.queue<{ kind: string }>("reports");
-   * await reports.schedule("nightly", { kind: "sales" }, { cron: "0 3 * * *", overlap: "skip" });
+   * await reports.schedule("nightly", { kind: "sales" }, { cron: "0 3 * * *" });
    * ```
    */
   schedule(
@@ -357,29 +358,7 @@ export class Queue<Input = unknown, Output = Input> {
     data: Input,
     options: QueueScheduleOptions & SignalOptions,
   ): Promise<{ readonly id: string; readonly nextAt: Date }> {
-    return this.#queue.ports.track(this.#schedule(id, data, options));
-  }
-
-  async #schedule(
-    id: string,
-    data: Input,
-    options: QueueScheduleOptions & SignalOptions,
-  ): Promise<{ readonly id: string; readonly nextAt: Date }> {
-    const queue = this.#queue;
-    if (Object.hasOwn(Object(data) as object, "pattern") && !("cron" in Object(options))) {
-      throw rejected("schedule() takes (id, data, { cron }), not (id, { pattern }, template)");
-    }
-    this.#check("schedule()", options, { cron: true, timeZone: true, overlap: true, ...SIGNAL });
-    const { cron, timeZone, overlap, signal } = options;
-    if (typeof cron !== "string") {
-      throw rejected(`cron must be a string such as "0 3 * * *", not ${describeValue(cron)}`);
-    }
-    const record = {
-      value: await queue.codec.encode(data),
-      headers: queue.codec.headersOf(undefined),
-    };
-    const rule = { id, cron, timeZone, overlap, signal };
-    return { id, nextAt: (await queue.ports.changes.produce(queue, record, rule)).at };
+    return this.#queue.ports.track(setSchedule(this.#queue, id, data, options));
   }
 
   /** Deletes a schedule, and resolves with whether it existed. The jobs that it has added stay. */
@@ -401,10 +380,8 @@ export class Queue<Input = unknown, Output = Input> {
     for await (const { id } of this.#queue.admin.schedules(this.name, { signal })) {
       // The list has only the start of each value.
       const found = await this.#pending.get(id, { signal });
-      if (found?.cron === undefined) continue;
-      const { cron, timeZone, overlap, at: nextAt, problem } = found;
-      const data = await this.#dataOf(found.value);
-      yield defined({ id, data, cron, timeZone, overlap, nextAt, problem });
+      if (found === undefined || (found.cron ?? found.everyMs) === undefined) continue;
+      yield defined({ data: await this.#dataOf(found.value), ...scheduleOf(this.#queue, found) });
     }
   }
 

@@ -55,7 +55,7 @@ export interface BullMqAdvice {
   readonly name: "not an option: put the name into the data";
   readonly opts: "not an option: put the options beside data";
   readonly pattern: "not an option: use cron";
-  readonly every: "not an option: use cron";
+  readonly every: "not an option: use everyMs";
   readonly tz: "not an option: use timeZone";
   readonly limiter: "not an option: use ratePerSecond";
 }
@@ -166,26 +166,43 @@ export interface CancelAllOptions extends SignalOptions {
   readonly state: CancellableState;
 }
 
-export interface QueueScheduleOptions extends WithoutBullMq<"pattern" | "every" | "tz"> {
-  /** A five-field cron expression, such as `0 9 * * MON`. */
-  readonly cron: string;
+/** Set either `cron` or `everyMs`. The options `priority`, `key`, `tenant`, `attempts` and `backoff` apply to each job. */
+export interface QueueScheduleOptions
+  extends
+    Pick<AddOptions, "priority" | "key" | "attempts" | "backoff">,
+    WithoutBullMq<"pattern" | "every" | "tz"> {
+  /** A cron expression such as `0 9 * * MON`. With six fields, the first is the second. */
+  readonly cron?: string | undefined;
+  /** An interval from one second to 366 days. The jobs are due at its multiples since 1970, so the first can come sooner. */
+  readonly everyMs?: number | undefined;
   /**
    * The time zone of `cron`, such as `Europe/Berlin`.
    * @defaultValue `"UTC"`
    */
   readonly timeZone?: string | undefined;
-  /** Skips an occurrence while the previous one is unfinished. By default, every occurrence adds a job. */
-  readonly overlap?: "skip" | undefined;
+  /**
+   * By default, the schedule's jobs run one at a time, and none is added while another one is waiting or retrying. With
+   * `"skip"`, none is added while the previous one is running either. With `"allow"`, every occurrence adds a job, and
+   * they can run together.
+   */
+  readonly overlap?: "allow" | "skip" | undefined;
+  readonly tenant?: string | undefined;
 }
 
-/** An item of `schedules()`. */
+/** An item of `schedules()`, with the options that the schedule has. */
 export interface QueueSchedule<Data> {
   readonly id: string;
   /** Absent if it is not valid JSON, or does not match the queue's `schema`. */
   readonly data?: Data;
-  readonly cron: string;
+  readonly cron?: string;
+  readonly everyMs?: number;
   readonly timeZone?: string;
-  readonly overlap?: "skip";
+  readonly overlap?: "allow" | "skip";
+  readonly priority?: Priority;
+  readonly key?: string;
+  readonly tenant?: string;
+  readonly attempts?: number;
+  readonly backoff?: Backoff;
   /** When the next job is due. */
   readonly nextAt: Date;
   /** Why the last occurrence added no job. */
@@ -206,6 +223,10 @@ export interface ActiveJob<Data> {
   readonly priority: Priority;
   /** The attempt number, starting at 1. It increases after each failure, and after a worker has crashed with the job. */
   readonly attempt: number;
+  /** When the job was added, even if it had a delay. */
+  readonly addedAt: Date;
+  /** For a job that a schedule has added: the schedule's id, and the time for which the job was planned. */
+  readonly schedule: { readonly id: string; readonly at: Date } | undefined;
   /** Aborted when the lease is lost, or the handler or `close` times out. Another worker may then get the job. */
   readonly signal: AbortSignal;
   /**

@@ -5,7 +5,7 @@
  * Nothing is stored. A new leader reads the records of its restored leases before it leases another job with an id.
  * If such a record no longer exists, its handler is aborted as soon as a job waits for it.
  */
-import { hashBytes, JOB_ID_HEADER } from "#base";
+import { hashBytes, JOB_ID_HEADER, occurrenceOf, SCHEDULE_HEADER } from "#base";
 import type { LeasedRecord } from "#base";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
@@ -16,10 +16,18 @@ import type { Group, HeldId, IdTurns, Lane, RunningIds, Source } from "./state.t
 
 type RecordsOf = (source: Source) => SourceRecords;
 
-/** The hash of the record's job id. Two ids with the same hash merely take turns too. */
+/**
+ * The hash of the record's job id, or of its schedule's id unless that allows overlap. Two ids with the same hash merely
+ * take turns too.
+ */
 export function idOf({ headers }: LeasedRecord): number | undefined {
   for (let at = headers.length - 1; at >= 0; at--) {
     const header = headers[at];
+    const schedule = header?.key === SCHEDULE_HEADER ? occurrenceOf(header.value) : undefined;
+    if (schedule !== undefined && schedule.overlap !== "allow") {
+      const name = Buffer.from(`${SCHEDULE_HEADER} ${schedule.id}`);
+      return hashBytes(name, 0, name.length);
+    }
     if (header?.key !== JOB_ID_HEADER) continue;
     const { value } = header;
     return value === null || value.length === 0 ? undefined : hashBytes(value, 0, value.length);

@@ -8,7 +8,9 @@ await loadCron();
 function after(time: string, cron: string): string {
   let atMs = Date.parse(time);
   const next = (): string =>
-    new Date((atMs = occurrenceAfter(atMs, cron, "Europe/Berlin"))).toJSON().slice(8, 16);
+    new Date((atMs = occurrenceAfter(atMs, { cron, timeZone: "Europe/Berlin" })))
+      .toJSON()
+      .slice(8, 16);
   return [next(), next(), next()].join(" ");
 }
 
@@ -28,7 +30,7 @@ test("the default zone is UTC, also on a server in another one", (t) => {
   const { TZ } = process.env;
   t.after(() => (TZ === undefined ? delete process.env["TZ"] : (process.env["TZ"] = TZ)));
   process.env["TZ"] = "Asia/Tokyo";
-  assert.equal(occurrenceAfter(1, "0 12 * * *"), 12 * 3_600_000);
+  assert.equal(occurrenceAfter(1, { cron: "0 12 * * *" }), 12 * 3_600_000);
 });
 
 test("a step can begin at a number", () => {
@@ -36,16 +38,40 @@ test("a step can begin at a number", () => {
   assert.equal(after("2027-01-01T00:01Z", "40/15 * * * *"), "01T00:40 01T00:55 01T01:40");
 });
 
+test("the first of six fields is the second, even while daylight saving time changes", () => {
+  for (const time of ["2027-03-28T00:50Z", "2027-10-30T23:50Z", "2027-10-31T00:50Z"]) {
+    const rule = { cron: "*/15 * * * * *", timeZone: "Europe/Berlin" };
+    for (let atMs = Date.parse(time), left = 60; left > 0; left--, atMs += 15_000) {
+      assert.equal(occurrenceAfter(atMs, rule), atMs + 15_000);
+      assert.equal(occurrenceAfter(atMs + 14_999, rule), atMs + 15_000);
+    }
+  }
+});
+
+test("an interval has the same times whenever it is evaluated", () => {
+  const times = [0, 1, 6_999, 7_000].map((nowMs) => occurrenceAfter(nowMs, { everyMs: 7_000 }));
+  assert.deepEqual(times, [7_000, 7_000, 7_000, 14_000]);
+});
+
+test("an error recommends only the forms that are accepted", () => {
+  for (const cron of ["every 15 seconds", "* * * * * * *", "@often", "@daily * * * *"]) {
+    assert.throws(() => occurrenceAfter(1, { cron }), /: it (needs five fields, or six|is not an)/);
+  }
+});
+
 test("a bad expression or zone is refused by name", () => {
-  for (const cron of ["61 * * * *", "* * * * * *", "2030-01-01T00:00:00", "0 0 30 2 *", " "]) {
-    assert.throws(() => occurrenceAfter(1, cron), {
+  for (const cron of ["61 * * * *", "60 * * * * *", "2030-01-01T00:00:00", "0 0 30 2 *", " "]) {
+    assert.throws(() => occurrenceAfter(1, { cron }), {
       code: "INVALID_ARGUMENT",
       message: /^cron ".*" is invalid: .*for example/,
     });
   }
-  assert.throws(() => occurrenceAfter(1, "* * * * *", "Berlin"), /timeZone "Berlin" is unknown/);
+  assert.throws(
+    () => occurrenceAfter(1, { cron: "* * * * *", timeZone: "Berlin" }),
+    /timeZone "Berlin" is unknown/,
+  );
 });
 
 test("an expression cannot demand both kinds of days", () => {
-  assert.throws(() => occurrenceAfter(1, "0 0 1 * +MON#5"), /cannot contain "\+"/);
+  assert.throws(() => occurrenceAfter(1, { cron: "0 0 1 * +MON#5" }), /cannot contain "\+"/);
 });

@@ -1,7 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeBatch, limits, partitionOfKey, ProglogError, rejected, silentObserver } from "#base";
-import type { Observer, ScheduleChange } from "#base";
+import {
+  checkChange,
+  encodeBatch,
+  limits,
+  partitionOfKey,
+  ProglogError,
+  rejected,
+  silentObserver,
+} from "#base";
+import type { Observer, RecordInput, ScheduleChange } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { bytes, resultOf, withRig } from "../testing/rig.ts";
@@ -239,7 +247,29 @@ test("a traceparent of any size leaves room for the link of a release", () =>
     rig.clock.advance(HOUR_MS);
     await released(rig, 1);
     const sizes = (await rig.read("orders"))[0]?.headers.map(({ value }) => value?.length);
-    assert.deepEqual(sizes, [parent.value.length, 55]);
+    assert.deepEqual(sizes, [parent.value.length, `${HOUR_MS} allow a`.length, 55]);
+  }));
+
+test("the most headers that a pending record can have leave room for those of the server", () =>
+  withRig(async (rig) => {
+    const recordOf = (count: number): RecordInput => ({
+      value: null,
+      headers: Array.from({ length: count }, () => ({ key: "traceparent", value: bytes("p") })),
+    });
+    for (const [count, fields] of [
+      [limits.delayedHeadersMax, { id: "a", everyMs: HOUR_MS }],
+      [limits.delayedHeadersMax - 1, { id: "b", everyMs: HOUR_MS, tenant: "t" }],
+      [limits.delayedHeadersMax - 2, { jobId: "c", delayMs: HOUR_MS, tenant: "t" }],
+    ] as const) {
+      assert.throws(() => checkChange({ record: recordOf(count + 1), ...fields }), {
+        code: "RECORD_TOO_LARGE",
+      });
+      await send(rig, [{ record: recordOf(count), ...fields }]);
+    }
+    rig.clock.advance(HOUR_MS);
+    await released(rig, 3);
+    const counts = (await rig.read("orders")).map(({ headers }) => headers.length);
+    assert.deepEqual(counts, [1_000, 1_000, 1_000]);
   }));
 
 test("a call with a bad change applies none", () =>

@@ -15,7 +15,7 @@ import { jobIdOf } from "../adding/tickets.ts";
 import * as limits from "../limits.ts";
 import { previewOf } from "../preview.ts";
 import type { PendingLog } from "./pending-log.ts";
-import { decodePending } from "./stored.ts";
+import { decodePending, scheduleFieldsOf } from "./stored.ts";
 
 export const FIRST: Due = { atMs: 0, offset: 0 };
 
@@ -191,11 +191,10 @@ function shown(cursor: RecordCursor): DelayedRecord {
   const atMs = cursor.timestampMs;
   const pending = decodePending(cursor);
   const { terms, record } = pending;
-  const { id, cron = "", timeZone = "", problem = "", overlap } = terms;
   const jobId = jobIdOf(pending);
   const key = previewOf(record.key);
   const value = previewOf(record.value);
   const sizeBytes = recordBytes(record);
-  const schedule = { cron, timeZone, problem, ...(overlap && { overlap }) };
-  return { id, ...(jobId && { jobId }), atMs, key, value, sizeBytes, ...schedule };
+  const schedule = scheduleFieldsOf(terms);
+  return { id: terms.id, ...(jobId && { jobId }), atMs, key, value, sizeBytes, ...schedule };
 }

@@ -101,6 +101,88 @@ test("if a leader ends before it has stored the offset of an occurrence, the nex
     assert.equal(await skips(rig), false);
   }));
 
+const WAITING = { ...HOURLY, overlap: "wait" };
+
+for (const order of CONSUMER_ORDERS) {
+  for (const key of [null, bytes("k")]) {
+    test(`${order}, ${key ? "a" : "no"} key: with "wait", one occurrence waits behind the running one`, () =>
+      withRig(async (rig) => {
+        const settings = { order, leaseMs: HOUR_MS };
+        await rig.lease({ settings });
+        const schedule = { record: { key, value: bytes("job") }, id: "job", overlap: "wait" };
+        await send(rig, [{ ...schedule, everyMs: 1_000 }]);
+        assert.deepEqual([await skipsSecond(rig), await skipsSecond(rig)], [false, true]);
+        const [first] = await rig.lease({ settings });
+        assert.deepEqual([await skipsSecond(rig), await skipsSecond(rig)], [false, true]);
+        await rig.failOver();
+        assert.deepEqual(await rig.lease({ settings }), []);
+        await rig.report(resultOf(first ?? assert.fail()));
+        assert.equal(await skipsSecond(rig), true);
+        assert.equal((await rig.lease({ settings })).length, 1);
+        assert.equal(await skipsSecond(rig), false);
+      }));
+  }
+}
+
+async function skipsSecond(rig: Rig): Promise<boolean> {
+  rig.clock.advance(1_000 - (rig.clock.now() % 1_000));
+  const { problem } = await dueAt(rig, rig.clock.now() + 1_000);
+  await rig.consumers.settle();
+  return problem !== "";
+}
+
+test('with "wait", an earlier occurrence that is postponed is the one that waits, even after a resend', () =>
+  withRig(async (rig) => {
+    const schedule = later("job", { id: "job", everyMs: 1_000, overlap: "wait" });
+    await send(rig, [schedule]);
+    await skipsSecond(rig);
+    const first = await rig.leaseOne();
+    assert.equal(await skipsSecond(rig), false);
+    await rig.report(resultOf(first, "release", { delayMs: HOUR_MS }));
+    await finish(rig, 1);
+    await send(rig, [schedule]);
+    assert.equal(await skipsSecond(rig), true);
+  }));
+
+test('with "wait", a redriven earlier occurrence is the one that waits', () =>
+  withRig(async (rig) => {
+    await rig.work();
+    await send(rig, [later("job", WAITING)]);
+    await skips(rig);
+    await die(rig);
+    for (let left = 2; left > 0; left--) {
+      assert.equal(await skips(rig), false);
+      await finish(rig, 1);
+    }
+    await rig.consumers.table?.redrive(KEY);
+    assert.equal(await skips(rig), true);
+    await finish(rig, 1);
+    assert.equal(await skips(rig), false);
+  }));
+
+test('with "wait", one occurrence waits for the first group, and further readers do not count', () =>
+  withRig(async (rig) => {
+    const kafkaGroups = { loaded: () => Promise.resolve(), behind: () => "java" };
+    await rig.failOver({ kafkaGroups });
+    await send(rig, [later("job", WAITING)]);
+    assert.deepEqual([await skips(rig), await skips(rig)], [false, true]);
+    await finish(rig, 1);
+    await rig.work({ group: "audit" });
+    assert.equal(await skips(rig), false);
+  }));
+
+test("occurrences run together only if their schedule allows it, or they have different schedules", () =>
+  withRig(async (rig) => {
+    await send(rig, [
+      later("a", { ...HOURLY, id: "a" }),
+      later("b", { ...HOURLY, id: "b" }),
+      later("job", { ...HOURLY, overlap: "allow" }),
+    ]);
+    assert.deepEqual([await skips(rig), await skips(rig)], [false, false]);
+    await released(rig, 6);
+    assert.equal((await rig.lease()).length, 4);
+  }));
+
 /** Gives the rig a time of day that the result can set apart from the monotonic time. */
 async function withWrongClock(
   rig: Rig,

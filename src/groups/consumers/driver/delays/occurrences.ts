@@ -4,15 +4,26 @@
  * were computed while the clock was wrong.
  */
 import { hashBytes, ProglogError } from "#base";
-import { hasFinished, isHeld, NO_KEY, offsetOf } from "#groups/consumers/core";
-import type { Dispatcher } from "#groups/consumers/core";
+import {
+  hasFinished,
+  isHeld,
+  isRunning,
+  laneKeyOf,
+  NO_KEY,
+  offsetOf,
+} from "#groups/consumers/core";
+import type { Dispatcher, Group } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { Attachment } from "../attachments.ts";
+import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 import { occurrenceAfter } from "./cron.ts";
 import type { Previous, Terms } from "./stored.ts";
+
+/** A schedule tracks this many occurrences before the previous one, so that it notices a redrive of a dead one. */
+const EARLIER_MAX = 8;
 
 /** The part of `DelayedTopic` that these rules use. */
 interface Topic {
@@ -34,33 +45,67 @@ export function previousOf(topic: Topic, { partition, record }: Attachment): Pre
  * Returns an offset range that contains the schedule's previous record. If only the lower bound `from` was stored, the
  * record could be at any later offset, so the range extends to the partition's high watermark.
  */
-export function bounded(topic: Topic, previous: Previous): Required<Previous> {
+function bounded(topic: Topic, previous: Previous): Required<Previous> {
   const { partition, from } = previous;
   return { to: Math.max(from + 1, readerOf(topic, partition).highWatermark), ...previous };
 }
 
-/**
- * Returns the name of a consumer group that has not finished the schedule's previous record, or undefined if all groups
- * have. A record that retention has deleted counts as finished, unless its job is held.
- */
-export function groupBehind(
-  { deps, groups }: { readonly deps: Dependencies; readonly groups: { readonly core: Dispatcher } },
+/** Returns the schedule's new terms at a due time. With a `problem`, the occurrence must be skipped. */
+export function checkOverlap(
+  core: Dispatcher,
   topic: Topic,
-  previous: Required<Previous>,
-): string | undefined {
+  terms: Terms,
+): Pick<Terms, "previous" | "earlier" | "problem"> {
+  if (terms.previous === undefined) return {};
+  const previous = bounded(topic, terms.previous);
   const { id: topicId, name } = topic.source;
-  const { partition, to, keyHash } = previous;
-  const isDeleted = to <= readerOf(topic, partition).lowestOffset;
-  for (const group of groups.core.reading(name)) {
-    if (group.topicId !== topicId) continue;
-    const source = group.partitions[partition];
-    if (!isDeleted && !hasFinished(source, previous, keyHash)) return group.name;
-    const isOpen = (row: number): boolean =>
-      isHeld(group.rows.stateOf(row)) ||
-      (group.rows.stateOf(row) === "dead" && group.wanted.has(offsetOf(group, row)));
-    if (source?.rows.values(previous.from, to).some(isOpen) === true) return group.name;
+  const groups = [...core.reading(name)].filter((group) => group.topicId === topicId);
+  const skipped = (reason: string): Pick<Terms, "previous" | "problem"> => ({
+    previous,
+    problem: `the last occurrence was skipped because ${reason}`,
+  });
+  if (terms.overlap === "wait") {
+    // Only the queue's group counts, so that another reader cannot stop the schedule.
+    const owner = groups.find((group) => group === core.ownerOf(topicId)) ?? groups[0];
+    const all = [...(terms.earlier ?? []), previous];
+    const states = all.map((each) => stateIn(owner, topic, each));
+    if (states.includes("waiting")) return skipped("an earlier one was still waiting");
+    return { earlier: all.filter((_, at) => states[at] !== "ended").slice(-EARLIER_MAX) };
   }
-  return isDeleted ? undefined : deps.kafkaGroups.behind({ topicId, partition }, to);
+  const { partition, to } = previous;
+  const { kafkaGroups } = topic.host.deps;
+  const behind =
+    groups.find((group) => ["waiting", "running"].includes(stateIn(group, topic, previous)))
+      ?.name ??
+    (isDeleted(topic, previous) ? undefined : kafkaGroups.behind({ topicId, partition }, to));
+  if (behind === undefined) return {};
+  const group = JSON.stringify(behind.slice(0, baseLimits.topicNameCharsMax));
+  return skipped(`the group ${group} had not finished processing the previous one`);
+}
+
+/** An occurrence that retention has deleted has ended, unless its job is held. Without a group, it waits for one. */
+function stateIn(
+  group: Group | undefined,
+  topic: Topic,
+  occurrence: Required<Previous>,
+): "waiting" | "running" | "dead" | "ended" {
+  const { partition, from, to, keyHash } = occurrence;
+  const source = group?.partitions[partition];
+  if (!isDeleted(topic, occurrence) && !hasFinished(source, occurrence, keyHash)) {
+    const lease = group && source?.lanes.get(laneKeyOf(group, from, keyHash))?.lease;
+    return to <= (lease?.to ?? 0) ? "running" : "waiting";
+  }
+  if (group === undefined || source === undefined) return "ended";
+  const rows = source.rows.values(from, to);
+  const held = rows.filter((row) => isHeld(group.rows.stateOf(row)));
+  const dead = rows.filter((row) => group.rows.stateOf(row) === "dead");
+  if (dead.some((row) => group.wanted.has(offsetOf(group, row)))) return "waiting";
+  if (held.length > 0) return held.every((row) => isRunning(group, row)) ? "running" : "waiting";
+  return dead.length > 0 ? "dead" : "ended";
+}
+
+function isDeleted(topic: Topic, { partition, to }: Required<Previous>): boolean {
+  return to <= readerOf(topic, partition).lowestOffset;
 }
 
 /** A cheap check for whether a schedule may need `repairOf`, which is slow because it evaluates the cron expression. */
@@ -99,13 +144,13 @@ export function repairOf(
  * always checked.
  */
 function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | undefined {
-  const { cron, timeZone, fromMs } = terms;
+  const { cron, fromMs } = terms;
   if (cron === undefined || (fromMs ?? Infinity) <= nowMs) return undefined;
   try {
-    const nextMs = occurrenceAfter(nowMs, cron, timeZone);
+    const nextMs = occurrenceAfter(nowMs, terms);
     if (nextMs >= atMs) return undefined;
     const isLargeStep = (fromMs ?? nowMs) - nowMs > limits.smallClockStepMsMax;
-    return isLargeStep || occurrenceAfter(nextMs, cron, timeZone) < atMs ? nextMs : undefined;
+    return isLargeStep || occurrenceAfter(nextMs, terms) < atMs ? nextMs : undefined;
   } catch (caught) {
     // This leader may not support the schedule's time zone. Leave the due time unchanged: the error is reported later,
     // when the schedule becomes due.

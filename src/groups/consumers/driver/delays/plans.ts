@@ -4,10 +4,13 @@
  */
 import {
   encodeReceipt,
+  isRecurring,
   limitError,
   ProglogError,
   rejected,
   uncertaintyMs,
+  withAddedAt,
+  withOccurrence,
   withTraceLink,
 } from "#base";
 import type { RecordInput, ScheduleChange } from "#base";
@@ -19,14 +22,15 @@ import { type Dependencies, nextTurn } from "../options.ts";
 import { loadCron, occurrenceAfter } from "./cron.ts";
 import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
 import type { Found, Watch } from "./lookups.ts";
-import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
+import { checkOverlap, previousOf, repairOf } from "./occurrences.ts";
 import { isOnlyJobId } from "./pending-names.ts";
 import { encodeMarker, encodePending, encodeRelease, keyOf } from "./stored.ts";
 import type { Located, Pending, Release, Terms } from "./stored.ts";
-import { pendingIdOf, receiptWithOrigin } from "../adding/tickets.ts";
+import { nameInPendingId, pendingIdOf, receiptWithOrigin } from "../adding/tickets.ts";
 import type { ActiveGroups } from "../active-groups.ts";
 import {
   Claim,
+  delayedRowOf,
   type Draft,
   following,
   freeingId,
@@ -36,7 +40,7 @@ import {
   type Topic,
   withJobHeaders,
 } from "../adding/claims.ts";
-import { transitions } from "#groups/consumers/core";
+import { field, NO_ROW, transitions } from "#groups/consumers/core";
 
 /** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
 const LONGEST_MARKER = new Uint8Array(288);
@@ -191,8 +195,8 @@ function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): Progl
 }
 
 function timeOf(change: ScheduleChange, nowMs: number): number {
-  const { cron, timeZone, delayMs = 0, atMs = nowMs + delayMs } = change;
-  if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
+  const { delayMs = 0, atMs = nowMs + delayMs } = change;
+  if (isRecurring(change)) return occurrenceAfter(nowMs, change);
   // Reject a timestamp that appears to be in seconds. Interpreted as milliseconds, it would be a date in 1970, and the
   // record would be delivered immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
@@ -234,8 +238,15 @@ function planChange(
     readonly draft: Draft;
   },
 ): PlannedResult {
-  const { partition, delayMs, cron, timeZone, overlap } = change;
-  const record = change.record && withJobHeaders(change.record, change);
+  const { partition, delayMs, everyMs, timeZone } = change;
+  const cron = everyMs === undefined ? change.cron : "";
+  const overlap = change.overlap === "allow" ? undefined : change.overlap;
+  const isNow = (delayMs ?? change.atMs ?? cron) === undefined;
+  let record = change.record && withJobHeaders(change.record, change);
+  // A handler reads the time of the addition from the record, so it must be that of the row.
+  if (record !== undefined && isNow && claim !== undefined && !record.timestampMs) {
+    record = { key: record.key, value: record.value, timestampMs: nowMs, headers: record.headers };
+  }
   const watch = call?.previousSchedules.get(change);
   const hasReceipt = call !== undefined && cron === undefined;
   const placed =
@@ -245,7 +256,7 @@ function planChange(
       { topic: source.name, partition, assumesPriorities: change.assumesPriorities, record },
       context.keylessSerial,
     );
-  if (placed !== undefined && (delayMs ?? change.atMs ?? cron) === undefined) {
+  if (placed !== undefined && isNow) {
     into.push(placed);
     if (claim !== undefined) return claim.take(placed, placed.partition, nowMs, nowMs);
     const locate = hasReceipt ? locator(placed, (at) => locatedAt(source, at)) : undefined;
@@ -269,9 +280,20 @@ function planChange(
   const fromMs = cron === undefined ? undefined : nowMs;
   // Keep the replaced schedule's reference to its last occurrence. Applications resend their schedules at startup,
   // and the `overlap` check must still detect that this occurrence is unfinished.
-  const previous = watch?.found?.terms.previous;
+  const { previous, earlier } = (overlap === undefined ? undefined : watch?.found?.terms) ?? {};
   const ticket = claim?.ticket ?? (hasReceipt ? context.groups.tickets.next() : undefined);
-  const terms = { id, partition, cron, timeZone, fromMs, overlap, previous, ticket };
+  const terms = {
+    id,
+    partition,
+    cron,
+    everyMs,
+    timeZone,
+    fromMs,
+    overlap,
+    previous,
+    earlier,
+    ticket,
+  };
   const pending = records.attachment(encodePending(key, atMs, { terms, record }));
   // A backlog must not reject a schedule. Applications resend those at startup, before their workers run.
   const stored = { isNewDelay: cron === undefined, ...pending };
@@ -314,12 +336,17 @@ export function planRelease(
 function releaseOf(
   context: PlanContext,
   topic: DelayedTopic,
-  { key, offset }: Fetched["position"],
+  { key, offset, atMs: dueMs }: Fetched["position"],
   { record, terms }: Pending,
   nowMs: number,
 ): Attachment[] {
-  const { partition, cron, timeZone, overlap } = terms;
-  const output = { topic: topic.source.name, partition, record: withTraceLink(record) };
+  const { id, partition, cron, overlap = "allow" } = terms;
+  // `reschedule` can release an occurrence before it is due.
+  const marked =
+    cron === undefined
+      ? withTimeOfAdding(context, topic, id, record)
+      : withOccurrence(record, { id, atMs: Math.min(dueMs, nowMs), overlap });
+  const output = { topic: topic.source.name, partition, record: withTraceLink(marked) };
   const released = placeRecord(context.deps.topics, output, context.keylessSerial);
   if (cron === undefined) {
     following(context.groups, topic, { key, terms }, released);
@@ -331,7 +358,7 @@ function releaseOf(
   };
   let nextMs: number;
   try {
-    nextMs = occurrenceAfter(nowMs, cron, timeZone);
+    nextMs = occurrenceAfter(nowMs, terms);
   } catch (caught) {
     // A stored schedule can fail here if this leader's Node version does not support its time zone. Report the error,
     // and try again later.
@@ -339,16 +366,24 @@ function releaseOf(
     topic.report(caught);
     return again(nowMs + limits.cronRetryMs, { problem: caught.message });
   }
-  if (overlap === undefined) return [released, ...again(nextMs)];
-  const previous = terms.previous && bounded(topic, terms.previous);
-  const group = previous && groupBehind(context, topic, previous);
-  if (group === undefined) {
-    const next = again(nextMs, { previous: previousOf(topic, released) });
-    return [{ ...released, scheduleKey: key }, ...next];
-  }
-  const name = JSON.stringify(group.slice(0, baseLimits.topicNameCharsMax));
-  const problem = `the last occurrence was skipped because the group ${name} had not finished processing the previous one`;
-  return again(nextMs, { previous, problem });
+  if (overlap === "allow") return [released, ...again(nextMs)];
+  const checked = checkOverlap(context.groups.core, topic, terms);
+  if (checked.problem !== undefined) return again(nextMs, checked);
+  const next = again(nextMs, { earlier: checked.earlier, previous: previousOf(topic, released) });
+  return [{ ...released, scheduleKey: key }, ...next];
+}
+
+/** If the pending record `id` is a job with a `jobId`, adds a header with the time that its row has. */
+function withTimeOfAdding(
+  { groups }: PlanContext,
+  { source }: DelayedTopic,
+  id: string,
+  record: RecordInput,
+): RecordInput {
+  const name = nameInPendingId(id);
+  const row = name === undefined ? NO_ROW : delayedRowOf(groups, source, name);
+  const { rows } = groups.core.context.table;
+  return row === NO_ROW ? record : withAddedAt(record, rows.get(row, field.ADDED_MS));
 }
 
 /** Returns the tombstone that stores where `released` is appended. */

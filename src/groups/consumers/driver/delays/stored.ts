@@ -4,7 +4,7 @@
  */
 import { hash } from "node:crypto";
 import { VarintReader } from "#base";
-import type { RecordCursor, RecordInput, ScheduleResult } from "#base";
+import type { DelayedRecord, RecordCursor, RecordInput, ScheduleResult } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { Due } from "#groups/consumers/core";
 
@@ -12,7 +12,9 @@ import type { Due } from "#groups/consumers/core";
 export interface Terms {
   readonly id: string;
   readonly partition?: number | undefined;
+  /** Every schedule has it. It is empty with `everyMs`. */
   readonly cron?: string | undefined;
+  readonly everyMs?: number | undefined;
   readonly timeZone?: string | undefined;
   /** The reason why the leader could not append the record to its destination topic at the due time. */
   readonly problem?: string | undefined;
@@ -21,9 +23,11 @@ export interface Terms {
    * clock was ahead then, so the due time may be wrong. 0 if a client set the due time with `reschedule`.
    */
   readonly fromMs?: number | undefined;
-  /** The schedule's `overlap` option, which applies when its previous record is still unfinished. */
+  /** The schedule's `overlap` option, unless that is "allow". */
   readonly overlap?: string | undefined;
   readonly previous?: Previous | undefined;
+  /** With "wait": the occurrences before `previous` that can still run again. */
+  readonly earlier?: readonly Required<Previous>[] | undefined;
   /** See `../job-ids/tickets.ts`. Stored only in topics that have job rows, and never for a schedule. */
   readonly ticket?: number | undefined;
   /** If the record was rescheduled: the offset of its first version. See `Release`. */
@@ -107,6 +111,17 @@ export function pendingOf(stored: RecordInput): Pending {
   const [terms, timestampMs, isNull] = decodeJson(first?.value) as StoredTerms;
   const value = isNull ? null : stored.value;
   return { terms, record: { key: second?.value ?? null, value, headers, timestampMs } };
+}
+
+/** The fields with which responses describe a schedule. */
+export function scheduleFieldsOf({
+  cron = "",
+  everyMs,
+  timeZone = "",
+  problem = "",
+  overlap,
+}: Terms): Pick<DelayedRecord, "cron" | "everyMs" | "timeZone" | "problem" | "overlap"> {
+  return { cron, timeZone, problem, ...(everyMs && { everyMs }), ...(overlap && { overlap }) };
 }
 
 export function isSchedule({ headers }: RecordInput): boolean {
