@@ -56,6 +56,11 @@ test("the commands find, move, release and cancel pending records, and say what 
   assert.match(await run("log export --topic jobs"), new RegExp(`the export omits ${left}`));
   assert.match(await run("topic truncate jobs"), new RegExp(`jobs still has ${left}`));
   assert.match(await run("topic delete jobs"), new RegExp(`deleted with it: ${left}`));
+
+  await (await server.client().queue("ticks")).schedule("tick", 1, { everyMs: 60_000 });
+  for (const command of ["schedules ticks", "pending ticks tick"]) {
+    assert.match(await run(`topic ${command}`), / every 60000 ms, overlap wait\s/);
+  }
 });
 
 test("the commands reject a delayed job's job id, and name the id that works", async () => {
