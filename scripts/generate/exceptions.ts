@@ -244,6 +244,7 @@ const WORK_EXCEPTIONS: Exceptions = {
 
   "Lease.lease": { isRequired: true },
   "WorkResponse.held_back": { isSparse: true, mayBeLeftOut: true },
+  "WorkResponse.outcomes": { absent: "omitted", isSparse: true, mayBeLeftOut: true },
   "WorkResponse.refused": { convertedTo: "WorkRefusal" },
   "WorkResponse.topic_epoch": { absent: "undefined", mayBeLeftOut: true },
   "WorkResponse.waits": { absent: "omitted", isSparse: true, mayBeLeftOut: true },

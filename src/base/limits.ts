@@ -297,6 +297,12 @@ export const jobProgressBytesMax = 1_024;
 export const jobProgressMs = 200;
 /** How long a handler that awaits `progress()` waits for a response. */
 export const jobProgressWaitMs = 2_000;
+/**
+ * A queue's worker extends the leases of its running jobs at this interval, to learn of cancellations. It leaves out
+ * the jobs below this age. The sum must leave time for a call within the second that `cancel` promises.
+ */
+export const cancellationCheckMs = 500;
+export const cancellationCheckAgeMs = 250;
 /** The duration of a lease. */
 export const leaseMsDefault = 30_000;
 export const leaseMsMin = 1_000;

@@ -29,8 +29,8 @@ async function uses(
   (await whole.typed<number>().produce(1, { jobId: 7, key: "k" })).partition satisfies number;
   (await web.produce(JOB, { jobId: "a" })).duplicate satisfies boolean;
   // oxlint-disable-next-line typescript/no-deprecated -- Programs that read the field must still compile.
-  const { partition, heldBy } = await topic.produce(JOB, { jobId });
-  [partition, heldBy] satisfies [number | undefined, string | undefined];
+  const { partition } = await topic.produce(JOB, { jobId });
+  partition satisfies number | undefined;
   const delayed = await topic.produce(JOB, { jobId, delayMs: 1 });
   // @ts-expect-error A delayed job has no offset yet.
   delayed.offset satisfies number;

@@ -158,7 +158,7 @@ for (const kind of ["node", "browser"] as const) {
       ["work", [() => undefined, { limiter: {} }], /use ratePerSecond/],
       ["work", [() => undefined, { concurrency: 1_001 }], /concurrency must be/],
       ["schedule", ["a", { pattern: "@daily" }, { data: mail }], /\(id, data, \{ cron \}\)/],
-      ["schedule", ["a", mail, { every: 1_000 }], /use cron/],
+      ["schedule", ["a", mail, { every: 1_000 }], /use everyMs/],
       ["get", [undefined], /id must be a string/],
     ];
     for (const [method, given, message] of cases) {
@@ -281,7 +281,7 @@ test("onError, warnings and stored errors name the job, also after a redrive", a
   await queue.work(fail, { follow: false, onError: (_error, job) => job && failed.push(job) }).done;
   assert.deepEqual(
     failed.map((job) => ({ ...job })),
-    [{ id: "ada", data: "hello", key: "k", priority: "low", attempt: 1 }],
+    [{ id: "ada", data: "hello", key: "k", tenant: undefined, priority: "low", attempt: 1 }],
   );
 });
 

@@ -46,6 +46,24 @@ async function uses(client: Client, web: HttpLog): Promise<void> {
   await mail.cancelAll({ state: "active" });
 }
 
+async function results(client: Client, web: HttpLog): Promise<void> {
+  const exports = await client.queue<Mail, Mail, { url: string }>("exports", { outcomes: true });
+  (await web.queue<Mail, Mail, { url: string }>("exports")) satisfies typeof exports;
+  exports satisfies Queue<Mail>;
+  exports.work(
+    (job) => (job.attempt < job.attemptsMax ? job.postpone(1) : Promise.resolve({ url: "" })),
+    {
+      onFinished: (_job, result) => result.url satisfies string,
+    },
+  );
+  // @ts-expect-error The handler must return the queue's result.
+  exports.work(() => ({ path: "" }));
+  (await exports.wait("a")).result?.url satisfies string | undefined;
+  for await (const { result } of exports.outcomes()) result?.url satisfies string | undefined;
+  // @ts-expect-error A missing tenant must not cancel the jobs of all.
+  await exports.cancelAll({ state: "waiting", tenant: undefined });
+}
+
 async function habits(mail: Queue<Mail>, texts: Queue<string>, untyped: Queue): Promise<void> {
   // @ts-expect-error Jobs have no name.
   await mail.add("welcome", MAIL);
@@ -81,5 +99,5 @@ async function habits(mail: Queue<Mail>, texts: Queue<string>, untyped: Queue): 
 }
 
 test("a queue's data is typed, and BullMQ's habits are type errors", () => {
-  assert.deepEqual([uses.length, habits.length], [2, 3]);
+  assert.deepEqual([uses.length, results.length, habits.length], [2, 2, 3]);
 });

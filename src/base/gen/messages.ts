@@ -1685,6 +1685,8 @@ export interface WorkResponse {
   readonly heldBack?: readonly HeldRange[] | undefined;
   /** Why records of the group are not delivered. */
   readonly waits?: readonly WorkWait[] | undefined;
+  /** True if the group stores outcomes, so the worker should report each job's `result`. */
+  readonly outcomes?: boolean | undefined;
   /** Not set for the topic "default". */
   readonly topicEpoch?: number | undefined;
 }

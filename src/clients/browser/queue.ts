@@ -5,10 +5,11 @@ import { jobPorts } from "./administration.ts";
 import { workerPorts } from "./consumer.ts";
 import type { Endpoint } from "./endpoint.ts";
 
-export function queuePorts(endpoint: Endpoint): QueuePorts {
+export function queuePorts(endpoint: Endpoint, records: QueuePorts["records"]): QueuePorts {
   return {
     ...jobPorts(endpoint),
     worker: workerPorts(endpoint),
+    records,
     // This client has no `close`.
     track: (append) => append,
     codecOf(schema) {

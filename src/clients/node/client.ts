@@ -112,6 +112,8 @@ export class Client extends Topic implements AsyncDisposable {
    * The topic keeps unfinished jobs, and finished ones for a week. An existing topic is never changed. Opening it needs
    * only the permission `produce` or `consume`. There is nothing to close.
    *
+   * The type parameters are the data that you add, the data that handlers get, and the result that they return.
+   *
    * @throws `INVALID_ARGUMENT` if the topic contradicts the options, or could delete unfinished jobs.
    * @throws `UNKNOWN_LOG` if the topic is missing and `create` is false.
    * @throws `PERMISSION_DENIED` if the topic is missing and the client lacks `administer` for it.
@@ -121,10 +123,10 @@ export class Client extends Topic implements AsyncDisposable {
    * await mail.add({ to: "ada" });
    * ```
    */
-  queue<Input = unknown, Output = Input>(
+  queue<Input = unknown, Output = Input, Result = unknown>(
     name: string,
     options: QueueOptions<Input, Output> = {},
-  ): Promise<Queue<Input, Output>> {
+  ): Promise<Queue<Input, Output, Result>> {
     return openQueue(queuePorts(this.#calls), name, options);
   }
 

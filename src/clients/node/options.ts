@@ -98,11 +98,6 @@ export interface ProduceAnswer {
    * recreated topic. Store it with the offset.
    */
   readonly receipt?: string;
-  /**
-   * Never set, because only one group of a topic holds its ids.
-   * @deprecated
-   */
-  readonly heldBy?: string;
 }
 
 export interface TopicProduceAnswer extends ProduceAnswer {

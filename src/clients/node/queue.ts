@@ -1,6 +1,7 @@
 /** Connects `client.queue()` to the Node client and its codecs. */
 import type { QueuePorts, QueueSettings } from "#clients/core";
 import type { Calls } from "./calls.ts";
+import { Topic } from "./topic.ts";
 import { jobPorts } from "./topics/administration.ts";
 import { type Codec, codecOf, json } from "./typed/codec.ts";
 import { headersOf } from "./typed/registered-codec.ts";
@@ -20,6 +21,7 @@ export function queuePorts(calls: Calls): QueuePorts {
   return {
     worker: calls.consumers.ports,
     track: (append) => calls.buffered.track(append),
+    records: (log, options) => new Topic(calls, { log, partition: 0 }).records(options),
     codecOf(schema = json()) {
       const codec = codecOf(schema as Codec<never, unknown>);
       return {

@@ -316,7 +316,8 @@ export class Waits {
     }
     for (const worker of this.#workers) {
       if (worker.hasFollowUps?.() !== true) continue;
-      yield () => `a worker of the queue "${worker.topic}" has not finished its onDead callback`;
+      yield () =>
+        `a worker of the queue "${worker.topic}" has not finished its onDead or onFinished callback`;
     }
     if (activity.releaseAtMs <= nowMs) {
       yield () => "delayed records are due but have not been appended yet";

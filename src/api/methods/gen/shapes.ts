@@ -1066,6 +1066,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [3, "lag_records", "uint64"],
     [4, "held_back", "message", { message: "Range", isList: true, wrapper: "HeldBack", absent: "omitted", isSparse: true }],
     [5, "waits", "message", { message: "WorkWait", isList: true, absent: "omitted", isSparse: true }],
+    [6, "outcomes", "bool", { absent: "omitted", isSparse: true }],
     [20, "topic_epoch", "uint64", { absent: "undefined" }],
   ],
   "Bound": [

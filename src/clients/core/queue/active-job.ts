@@ -4,14 +4,17 @@ import {
   PRIORITIES,
   PRIORITY_PARTITIONS,
   SCHEDULE_HEADER,
+  TENANT_HEADER,
+  withFields,
 } from "#base";
 import type { Priority } from "#base";
 import type { JobPosition } from "../jobs/job-types.ts";
-import type { Delivery, OutputTopic } from "../worker/consumer-types.ts";
-import { mustBe } from "../worker/options.ts";
+import type { Delivery } from "../worker/consumer-types.ts";
+import { addJobTo } from "../worker/delivery.ts";
+import { ATTEMPTS_MAX, mustBe } from "../worker/options.ts";
 import { idOf } from "./job-ids.ts";
 import { checkNotNamed, checkQueueOptions } from "./mistakes.ts";
-import { JOB_OPTIONS, outputFieldsOf } from "./new-jobs.ts";
+import { JOB_OPTIONS, outputFieldsOf, retriesOf } from "./new-jobs.ts";
 import { contexts, type QueueContext } from "./ports.ts";
 import type { ActiveJob, AddOptions } from "./types.ts";
 
@@ -20,20 +23,29 @@ export class HandledJob<Data> implements ActiveJob<Data> {
   readonly id: string;
   readonly data: Data;
   readonly key: string | undefined;
+  readonly tenant: string | undefined;
   readonly priority: Priority;
   readonly attempt: number;
   readonly #queue: QueueContext;
   readonly #record: Delivery;
+  readonly #workerAttempts: number;
 
-  constructor(queue: QueueContext, record: Delivery, data: Data) {
+  constructor(
+    queue: QueueContext,
+    record: Delivery,
+    data: Data,
+    workerAttempts: number = ATTEMPTS_MAX,
+  ) {
     const { partition, offset } = positionOf(queue, record);
     this.id = idOf(queue.topic, { jobId: record.jobId, partition, offset }, record.timestampMs);
     this.data = data;
     this.key = record.key === null ? undefined : record.keyText();
+    this.tenant = record.headerText(TENANT_HEADER) || undefined;
     this.priority = partition === 0 || !queue.hasPriorities ? "normal" : priorityAt(partition);
     this.attempt = record.attempt;
     this.#queue = queue;
     this.#record = record;
+    this.#workerAttempts = workerAttempts;
   }
 
   /** Undefined unless `job` is a job that a handler of this topic has got. */
@@ -51,6 +63,11 @@ export class HandledJob<Data> implements ActiveJob<Data> {
     const header = this.#record.headers.findLast(({ key }) => key === SCHEDULE_HEADER);
     const occurrence = occurrenceOf(header?.value);
     return occurrence && { id: occurrence.id, at: new Date(occurrence.atMs) };
+  }
+
+  get attemptsMax(): number {
+    const attempts = retriesOf(this.#record).attempts ?? this.#workerAttempts;
+    return attempts < ATTEMPTS_MAX ? attempts : Infinity;
   }
 
   get signal(): AbortSignal {
@@ -80,8 +97,8 @@ export class HandledJob<Data> implements ActiveJob<Data> {
       checkNotNamed(data, rest, JOB_OPTIONS);
       checkQueueOptions("job.add()", options, JOB_OPTIONS);
       const fields = outputFieldsOf(options);
-      // A queue's context is registered as a typed topic.
-      this.#record.produce(target as unknown as OutputTopic, data, fields);
+      const codec = withFields(target.codec, { topic: target.topic, partition: undefined });
+      addJobTo(this.#record, codec, data, fields);
       return { id: fields.jobId };
     };
   }

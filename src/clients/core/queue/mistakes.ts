@@ -25,6 +25,7 @@ const EQUIVALENTS: ReadonlyMap<string, string> = new Map(
     lifo: 'use priority: "high"',
     parent: "there are no flows, so add the next job with job.add() in the handler",
     limiter: "use ratePerSecond",
+    group: "use the option tenant of add(), and perTenant of work()",
     lockDuration: "use leaseMs",
     autorun: "use concurrency: 0, and assign worker.concurrency later",
     connection: "a queue uses the connection of its client",

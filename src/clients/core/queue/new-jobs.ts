@@ -1,5 +1,13 @@
 /** Converts the options of `add` to a record. A job's own retry settings travel in headers, which a redrive keeps. */
-import { checkPriority, limits, needsPriorities, PRIORITY_PARTITIONS, withFields } from "#base";
+import {
+  checkPriority,
+  checkTenant,
+  limits,
+  needsPriorities,
+  PRIORITY_PARTITIONS,
+  rejected,
+  withFields,
+} from "#base";
 import type { Priority, ProducerRecord, ScheduleChange, ScheduleResult } from "#base";
 import type { Delivery } from "../worker/consumer-types.ts";
 import { ATTEMPTS_MAX, mustBe } from "../worker/options.ts";
@@ -11,6 +19,8 @@ import type { AddOptions, Backoff } from "./types.ts";
 export const JOB_OPTIONS: Names = {
   id: true,
   priority: true,
+  replace: true,
+  tenant: true,
   key: true,
   delayMs: true,
   at: true,
@@ -22,21 +32,33 @@ const ATTEMPTS_HEADER = "proglog-job-attempts";
 /** `<delayMsMin>-<delayMsMax>`, in which either number can be missing. */
 const BACKOFF_HEADER = "proglog-job-backoff";
 
-export interface JobFields extends Pick<AddOptions, "priority" | "key" | "delayMs" | "at"> {
+export interface JobFields extends Pick<
+  AddOptions,
+  "priority" | "key" | "tenant" | "replace" | "delayMs" | "at"
+> {
   readonly jobId: string;
   readonly headers: ProducerRecord["headers"];
 }
 
 /** The caller checks the names of the options. */
 export function fieldsOf(options: AddOptions): JobFields {
-  const { id, priority, key, delayMs, at, attempts, backoff } = options;
+  const { id, priority, key, tenant, replace, delayMs, at, attempts, backoff } = options;
   if (key !== undefined && typeof key !== "string") throw mustBe("key", "a string", key);
   checkPriority(priority);
+  checkTenant(tenant);
+  if (replace !== undefined && typeof replace !== "boolean") {
+    throw mustBe("replace", "true or false", replace);
+  }
+  if (replace === true && id === undefined) {
+    throw rejected('"replace" needs the option "id", which names the job to replace');
+  }
   const hasRetries = attempts !== undefined || backoff !== undefined;
   return {
     jobId: newId(id),
     priority,
     key,
+    tenant,
+    replace: replace === true ? true : undefined,
     headers: hasRetries ? retryHeaders(attempts, backoff) : undefined,
     // A job that is due now needs no pending record, and so keeps its place among the others.
     delayMs: typeof delayMs === "number" && delayMs <= 0 && at === undefined ? undefined : delayMs,

@@ -17,13 +17,13 @@ import {
 import type { TopicInfo } from "#base";
 import { Admin } from "../admin/admin.ts";
 import { checkName, type CreateTopicOptions, topicChangeOf } from "../admin/options.ts";
+import { needsUpgrade } from "../jobs/needs-upgrade.ts";
 import { mustBe } from "../worker/options.ts";
 import { deadRetentionOf, ensureDeadRetention } from "./dead-retention.ts";
 import { checkQueueOptions } from "./mistakes.ts";
-import type { QueueContext, QueuePorts } from "./ports.ts";
+import { type QueueContext, type QueuePorts, withSettings } from "./ports.ts";
 import { Queue } from "./queue.ts";
 import type { QueueSettings } from "./types.ts";
-import { asQueue } from "./ports.ts";
 
 type QueueName = Pick<QueueContext, "topic" | "group">;
 
@@ -32,16 +32,17 @@ const OPTIONS = {
   retention: true,
   deadRetention: true,
   backlogBytesMax: true,
+  outcomes: true,
   schema: true,
   create: true,
   signal: true,
 } as const;
 
-export async function openQueue<Input, Output>(
+export async function openQueue<Input, Output, Result>(
   ports: QueuePorts,
   topic: string,
   options: QueueSettings & { readonly schema?: unknown },
-): Promise<Queue<Input, Output>> {
+): Promise<Queue<Input, Output, Result>> {
   checkName(topic);
   if (topic === DEFAULT_TOPIC) {
     throw rejected(`the topic "${DEFAULT_TOPIC}" cannot be a queue: choose another name`);
@@ -50,6 +51,9 @@ export async function openQueue<Input, Output>(
   const { group = `${topic.replaceAll(".", "-")}-workers`, create = true, signal } = options;
   checkConsumerName(group);
   if (typeof create !== "boolean") throw mustBe("create", "true or false", create);
+  const { outcomes = false } = options;
+  if (typeof outcomes !== "boolean") throw mustBe("outcomes", "true or false", outcomes);
+  const settings = { queue: true, ...(outcomes && { outcomes }) };
   const codec = ports.codecOf(options.schema);
   const { retention, backlogBytesMax } = options;
   const given = topicChangeOf(topic, { retention, backlogBytesMax });
@@ -59,7 +63,11 @@ export async function openQueue<Input, Output>(
 
   const admin = new Admin({
     ...ports.admin,
-    work: (request, signal) => ports.admin.work(asQueue(request), signal),
+    async work(request, signal) {
+      const response = await ports.admin.work(withSettings(request, settings), signal);
+      if (outcomes && response.outcomes !== true) throw needsUpgrade('the option "outcomes"');
+      return response;
+    },
   });
   const existing = await findOrCreate(ports, admin, topic, create && wanted, signal);
   const difference = existing && topicDifference(given, existing);
@@ -78,6 +86,7 @@ export async function openQueue<Input, Output>(
     topic,
     group,
     codec,
+    settings,
     get hasPriorities() {
       return ports.priorities.latest(topic) ?? isPrioritized;
     },

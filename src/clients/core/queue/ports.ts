@@ -1,9 +1,10 @@
 /** What a queue needs from its client, and the state that its parts share. */
+import { withFields } from "#base";
+import type { LeasedRecord, ValueReader, WorkRequest, WorkSettings } from "#base";
 import type { Admin } from "../admin/admin.ts";
 import type { JobPorts } from "../jobs/topic-jobs.ts";
 import type { OutputCodec } from "../worker/output-codecs.ts";
 import type { WorkerPorts } from "../worker/ports.ts";
-import type { WorkRequest } from "#base";
 
 export interface QueueCodec extends Pick<OutputCodec, "headersOf"> {
   /** Throws or rejects for invalid data. */
@@ -11,12 +12,23 @@ export interface QueueCodec extends Pick<OutputCodec, "headersOf"> {
   decode(bytes: Uint8Array): unknown;
 }
 
+export type StoredRecord = Omit<LeasedRecord, "term"> & ValueReader;
+
 export interface QueuePorts extends JobPorts {
   readonly worker: WorkerPorts;
   /** Returns the codec for the `schema` option, which can be undefined. */
   codecOf(schema: unknown): QueueCodec;
   /** Makes the client's `close` wait for an append. */
   track<T>(append: Promise<T>): Promise<T>;
+  /** Streams the first partition of a topic. */
+  records(
+    topic: string,
+    options: {
+      readonly from: number | "start";
+      readonly follow: boolean;
+      readonly signal: AbortSignal;
+    },
+  ): AsyncIterable<StoredRecord>;
 }
 
 export interface QueueContext {
@@ -25,6 +37,8 @@ export interface QueueContext {
   readonly topic: string;
   readonly group: string;
   readonly codec: QueueCodec;
+  /** What every `Work` call of this queue states. */
+  readonly settings: WorkSettings;
   /** False for a topic that was created without priorities. It changes once the client notices a recreation. */
   readonly hasPriorities: boolean;
 }
@@ -32,7 +46,6 @@ export interface QueueContext {
 /** The contexts of queue objects, for a handler's `add`. */
 export const contexts: WeakMap<object, QueueContext> = new WeakMap();
 
-/** Tells the server that the request's group is that of a queue. */
-export function asQueue(request: WorkRequest): WorkRequest {
-  return { ...request, settings: { ...request.settings, queue: true } };
+export function withSettings(request: WorkRequest, settings: WorkSettings): WorkRequest {
+  return withFields(request, { settings: withFields(request.settings, settings) });
 }

@@ -16,26 +16,32 @@ import { PendingCalls, type RescheduleOptions } from "../pending.ts";
 import { streamOf } from "../reads.ts";
 import { delayOf } from "../schedule.ts";
 import { isTemporary } from "../temporary-failure.ts";
-import { outputCodecs } from "../worker/output-codecs.ts";
 import { HandledJob } from "./active-job.ts";
 import { addedJob, referenceOfAdded } from "./added-job.ts";
 import { givenId, hasStamp, idOf, matchesStamp, referenceOfId } from "./job-ids.ts";
 import { checkHasData, checkNotNamed, checkQueueOptions, type Names } from "./mistakes.ts";
 import { fieldsOf, JOB_OPTIONS, type JobFields, type NewChange, submitJobs } from "./new-jobs.ts";
+import { readOutcomes } from "./outcomes.ts";
 import { contexts, type QueueContext } from "./ports.ts";
+import { dateOf, defined, referenceOfReturned, rememberJob } from "./returned-jobs.ts";
 import { scheduleOf, setSchedule } from "./schedules.ts";
 import type {
   ActiveJob,
   AddedJob,
   AddOptions,
   CancelAllOptions,
+  HandlerResult,
   NewJob,
+  OutcomesOptions,
   QueueJob,
   QueueJobReference,
   QueueListOptions,
+  QueueOutcome,
   QueueSchedule,
   QueueScheduleOptions,
+  QueueStats,
   QueueWorker,
+  TenantOptions,
   WorkOptions,
 } from "./types.ts";
 import { startWorker } from "./work.ts";
@@ -43,11 +49,9 @@ import { startWorker } from "./work.ts";
 const SIGNAL = { signal: true } as const;
 const ADD_OPTIONS = { ...JOB_OPTIONS, ...SIGNAL };
 const ITEM_OPTIONS = { data: true, ...JOB_OPTIONS } as const;
-const STATE_OPTIONS = { state: true, ...SIGNAL } as const;
+const TENANT_OPTIONS = { tenant: true, ...SIGNAL } as const;
+const STATE_OPTIONS = { state: true, ...TENANT_OPTIONS } as const;
 const LISTED = ["waiting", "delayed", "active", "retrying", "finished", "dead"];
-
-/** Which job each returned object stands for. */
-const returnedJobs = new WeakMap<object, { topic: string; reference: JobReference }>();
 
 interface NamedJob {
   readonly id: string;
@@ -70,7 +74,7 @@ interface NamedJob {
  * const { state } = await mail.wait(id, { timeoutMs: 10_000 });
  * ```
  */
-export class Queue<Input = unknown, Output = Input> {
+export class Queue<Input = unknown, Output = Input, Result = unknown> {
   /** The name of the queue and its topic. */
   readonly name: string;
   /** The consumer group that the workers share. */
@@ -80,18 +84,17 @@ export class Queue<Input = unknown, Output = Input> {
 
   /** @private Use `client.queue`. */
   constructor(queue: QueueContext) {
-    const { ports, topic, codec } = queue;
+    const { ports, topic } = queue;
     this.name = topic;
     this.group = queue.group;
     this.#queue = queue;
     this.#pending = new PendingCalls(ports.admin, topic);
     contexts.set(this, queue);
-    outputCodecs.set(queue, { ...codec, topic, partition: undefined });
   }
 
   /**
-   * Adds a job, and resolves once it is durable. If an unfinished job has its id, nothing is added. Concurrent calls
-   * share a request. The client retries through a leader change, and never adds the job twice.
+   * Adds a job, and resolves once it is durable. If an unfinished job has its id, nothing is added, unless you pass
+   * `replace`. Concurrent calls share a request. The client retries through a leader change, and never adds the job twice.
    *
    * @throws `INVALID_ARGUMENT` for invalid data or options.
    * @throws `RECORD_TOO_LARGE` if the job exceeds 960 KiB.
@@ -182,7 +185,8 @@ export class Queue<Input = unknown, Output = Input> {
   /**
    * Starts a worker, which calls the handler for each job. A job is finished when the handler returns, and is retried
    * if it throws. A job can run again after a crash, so make the handler idempotent. A job with invalid data dies
-   * without reaching the handler, and goes to `onError`.
+   * without reaching the handler, and goes to `onError`. If the queue stores outcomes, the handler's return value is
+   * the job's `result`.
    *
    * @throws `INVALID_ARGUMENT` for an invalid option.
    * @example
@@ -194,8 +198,8 @@ export class Queue<Input = unknown, Output = Input> {
    * ```
    */
   work(
-    handler: (job: ActiveJob<Output>) => unknown,
-    options: WorkOptions<Output> = {},
+    handler: (job: ActiveJob<Output>) => HandlerResult<Result>,
+    options: WorkOptions<Output, Result> = {},
   ): QueueWorker {
     return startWorker(this.#queue, handler, options);
   }
@@ -213,7 +217,7 @@ export class Queue<Input = unknown, Output = Input> {
   async get(
     job: QueueJobReference,
     options: SignalOptions = {},
-  ): Promise<QueueJob<Output> | undefined> {
+  ): Promise<QueueJob<Output, Result> | undefined> {
     this.#check("get()", options);
     const { id, reference, isExact } = await this.#verified(job, options.signal);
     if (reference === undefined) return undefined;
@@ -229,7 +233,10 @@ export class Queue<Input = unknown, Output = Input> {
    *
    * @throws `DEADLINE_EXCEEDED` after `timeoutMs`. The job continues.
    */
-  async wait(job: QueueJobReference, options: WaitForJobOptions = {}): Promise<QueueJob<Output>> {
+  async wait(
+    job: QueueJobReference,
+    options: WaitForJobOptions = {},
+  ): Promise<QueueJob<Output, Result>> {
     const queue = this.#queue;
     this.#check("wait()", options, { timeoutMs: true, ...SIGNAL });
     const { id, reference } = await this.#verified(job, options.signal);
@@ -238,9 +245,12 @@ export class Queue<Input = unknown, Output = Input> {
     const ended = await queue.ports.jobs.wait(queue, this.group, reference, { timeoutMs, signal });
     const isNamed = (ended.offset ?? ended.receipt) !== undefined;
     if (!isNamed) return this.#jobOf(ended, id, reference);
-    const { record, priority, addedAt } = await this.#details(pinned(reference, ended), signal);
+    const found = await this.#details(pinned(reference, ended), signal);
+    const { record, priority, tenant, addedAt } = found;
     // Keep the state in which the job has ended, even if it was redriven since.
-    return this.#jobOf({ record, priority, addedAt, ...ended } as JobDetails, id, reference);
+    const result = ended.state === "finished" ? found.result : undefined;
+    const all = { record, priority, tenant, addedAt, result, ...ended };
+    return this.#jobOf(all as JobDetails, id, reference);
   }
 
   /**
@@ -253,19 +263,52 @@ export class Queue<Input = unknown, Output = Input> {
    * for await (const job of mail.list({ state: "dead" })) console.log(job.id, job.error);
    * ```
    */
-  list(options: QueueListOptions): ClosableStream<QueueJob<Output>> {
+  list(options: QueueListOptions): ClosableStream<QueueJob<Output, Result>> {
     return streamOf({ ...options }, (signal) => this.#listed(options, signal));
   }
 
   /** Counts the jobs in each unfinished state, and the dead ones. Its cost does not grow with the backlog. */
-  async counts(options: SignalOptions = {}): Promise<JobCounts> {
-    this.#check("counts()", options);
-    return this.#queue.ports.jobs.counts(this.name, this.group, { signal: options.signal });
+  async counts(options: TenantOptions = {}): Promise<JobCounts> {
+    this.#check("counts()", options, TENANT_OPTIONS);
+    const { tenant, signal } = options;
+    return this.#queue.ports.jobs.counts(this.name, this.group, { signal }, tenant);
+  }
+
+  /** Describes the queue as a whole, for a dashboard or a health check. */
+  async stats(options: SignalOptions = {}): Promise<QueueStats> {
+    this.#check("stats()", options);
+    const stats = await this.#queue.ports.jobs.stats(this.name, this.group, options.signal);
+    const { paused, workers, finished, dead, cancelled } = stats;
+    const oldestWaitingAt = dateOf(stats.oldestWaitingAtMs);
+    return { paused, workers, oldestWaitingAt, finished, dead, cancelled };
   }
 
   /**
-   * Stops a job that is waiting, delayed or retrying, or discards a dead one. Resolves with whether it did. A discarded
-   * job stays `dead` in `get`, but is neither listed nor counted, and cannot be retried.
+   * Streams the ended jobs of a queue that stores outcomes, in the order in which they ended. Each ending appears
+   * exactly once, so a job that has died and was retried appears again.
+   *
+   * @throws `UNKNOWN_LOG` if the queue stores no outcomes.
+   * @throws `INVALID_ARGUMENT` if `after` belongs to another queue, or to one that was deleted.
+   * @throws `OFFSET_OUT_OF_RANGE` if retention has deleted outcomes that follow `after`.
+   * @throws `DATA_LOSS` if a restore has removed the outcome of `after`.
+   * @example
+   * ```ts
+   * const mail = await client.queue("mail", { outcomes: true });
+   * for await (const { id, state, cursor } of mail.outcomes()) console.log(id, state, cursor);
+   * ```
+   */
+  outcomes(options: OutcomesOptions = {}): ClosableStream<QueueOutcome<Result>> {
+    this.#check("outcomes()", options, { after: true, follow: true, ...SIGNAL });
+    const given = { ...options };
+    return streamOf(given, (signal) => readOutcomes<Result>(this.#queue, given, signal));
+  }
+
+  /**
+   * Stops an unfinished job, or discards a dead one. Resolves with whether it did. A discarded job stays `dead` in
+   * `get`, but is neither listed nor counted, and cannot be retried.
+   *
+   * The `signal` of a running job is aborted within a second. The job stays `active` until its handler returns or its
+   * lease expires, and then ends as `cancelled`, without its result or the jobs that it has added.
    */
   async cancel(job: QueueJobReference, options: SignalOptions = {}): Promise<boolean> {
     const queue = this.#queue;
@@ -318,9 +361,16 @@ export class Queue<Input = unknown, Output = Input> {
    */
   async cancelAll(options: CancelAllOptions): Promise<number> {
     this.#check("cancelAll()", options, STATE_OPTIONS);
-    const { state, signal } = options;
+    const { state, tenant, signal } = options;
+    if (tenant === undefined && "tenant" in options) {
+      throw rejected(
+        '"tenant" is undefined: pass a string, or omit it to cancel the jobs of all tenants',
+      );
+    }
     const { jobs } = this.#queue.ports;
-    return this.#inGroup(signal, () => jobs.cancelAll(this.name, this.group, { state, signal }));
+    return this.#inGroup(signal, () =>
+      jobs.cancelAll(this.name, this.group, { state, signal }, tenant),
+    );
   }
 
   /** Redrives all dead jobs, and resolves with their number. */
@@ -388,16 +438,16 @@ export class Queue<Input = unknown, Output = Input> {
   async *#listed(
     options: QueueListOptions,
     signal: AbortSignal,
-  ): AsyncGenerator<QueueJob<Output>, void, undefined> {
+  ): AsyncGenerator<QueueJob<Output, Result>, void, undefined> {
     this.#check("list()", options, STATE_OPTIONS);
-    const { state } = options;
+    const { state, tenant } = options;
     if (!LISTED.includes(state)) {
       throw rejected(`state must be one of ${LISTED.join(", ")}, not ${describeValue(state)}`);
     }
     const query =
       state === "waiting" || state === "delayed"
-        ? ({ state: "waiting", only: state === "waiting" ? "queued" : state } as const)
-        : { state };
+        ? ({ state: "waiting", only: state === "waiting" ? "queued" : state, tenant } as const)
+        : { state, tenant };
     for await (const job of this.#queue.ports.jobs.list(this.name, this.group, query, signal)) {
       yield await this.#jobOf(job, idOf(this.name, job, job.record.timestampMs), job);
     }
@@ -430,18 +480,20 @@ export class Queue<Input = unknown, Output = Input> {
   }
 
   #exactly(job: object): JobReference | undefined {
-    const known = returnedJobs.get(job);
-    if (known?.topic === this.name) return known.reference;
-    return HandledJob.positionOf(job, this.name) ?? referenceOfAdded(this.name, job);
+    return (
+      referenceOfReturned(this.name, job) ??
+      HandledJob.positionOf(job, this.name) ??
+      referenceOfAdded(this.name, job)
+    );
   }
 
   #changeOf(value: Uint8Array, fields: JobFields): NewChange {
     const { ports, codec } = this.#queue;
-    const { jobId, priority, key, headers } = fields;
+    const { jobId, priority, key, tenant, replace, headers } = fields;
     const { delayMs, atMs } = delayOf(fields);
     const record = ports.changes.inBytes({ value, key, headers: codec.headersOf(headers) });
-    const change = { record, delayMs, atMs, jobId, callToken: ports.changes.newToken() };
-    return { change, priority };
+    const callToken = ports.changes.newToken();
+    return { change: { record, delayMs, atMs, jobId, tenant, replace, callToken }, priority };
   }
 
   #details(job: JobReference, signal: AbortSignal | undefined): Promise<JobDetails> {
@@ -449,22 +501,32 @@ export class Queue<Input = unknown, Output = Input> {
   }
 
   /** `id` and `asked` stand in if the server cannot name the job. */
-  async #jobOf(found: JobDetails, id: string, asked: JobReference): Promise<QueueJob<Output>> {
+  async #jobOf(
+    found: JobDetails,
+    id: string,
+    asked: JobReference,
+  ): Promise<QueueJob<Output, Result>> {
     const { record, jobId } = found;
-    const { priority, attempts, progress, error, nextAttemptAt, addedAt } = found;
-    const job: QueueJob<Output> = defined({
+    const { priority, tenant, attempts, progress, error, errorMessage } = found;
+    const { nextAttemptAt, addedAt, startedAt, endedAt } = found;
+    const job: QueueJob<Output, Result> = defined({
       id: jobId === undefined ? id : idOf(this.name, found, record?.timestampMs),
       state: isDelayedJob(found) ? "delayed" : found.state,
       data: await this.#dataOf(record?.value),
       priority,
       key: record?.key ? record.keyText() : undefined,
+      tenant,
       attempts,
       progress,
+      result: found.result as Result | undefined,
       error,
+      errorMessage,
       nextAttemptAt,
       addedAt,
+      startedAt,
+      endedAt,
     });
-    returnedJobs.set(job, { topic: this.name, reference: pinned(asked, found) });
+    rememberJob(job, this.name, pinned(asked, found));
     return job;
   }
 
@@ -522,9 +584,4 @@ function pinned(asked: JobReference, { partition, offset, receipt }: JobReferenc
     offset,
     receipt: asked.offset === offset ? (receipt ?? asked.receipt) : receipt,
   };
-}
-
-/** Removes the fields that are undefined. */
-function defined<T extends object>(fields: { readonly [Name in keyof T]: T[Name] | undefined }): T {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as T;
 }

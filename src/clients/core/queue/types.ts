@@ -33,6 +33,12 @@ export interface QueueSettings extends SignalOptions {
    */
   readonly backlogBytesMax?: RetentionLimit | undefined;
   /**
+   * Stores how each job ends, with its handler's return value. The setting stays with the queue, and applies to all its
+   * workers. Turning it on needs the permission `consume`, so pass it in the processes of the workers too.
+   * @defaultValue the queue's setting, which is off at first
+   */
+  readonly outcomes?: boolean | undefined;
+  /**
    * If false, this call creates nothing, and a missing topic is an error.
    * @defaultValue `true`
    */
@@ -76,6 +82,17 @@ export interface AddOptions extends WithoutBullMq<
    */
   readonly id?: string | undefined;
   /**
+   * Cancels the unfinished job with this `id`, and adds this one instead. If that job is running, it continues, and this
+   * one runs after it.
+   * @defaultValue `false`
+   */
+  readonly replace?: boolean | undefined;
+  /**
+   * Up to 256 bytes, such as a customer's id. Within a priority, tenants take turns. The jobs without one count as one
+   * tenant.
+   */
+  readonly tenant?: string | undefined;
+  /**
    * Workers get the most urgent waiting job first.
    * @defaultValue `"normal"`
    */
@@ -109,11 +126,6 @@ export interface AddedJob {
   readonly id: string;
   /** True if nothing was added, because an unfinished job has this id. */
   readonly duplicate: boolean;
-  /**
-   * Never set, because only one group of a topic holds its ids.
-   * @deprecated
-   */
-  readonly heldBy?: string;
   /** Identifies the job. It is included in JSON, but is not enumerable, so copy it explicitly: `{ id, reference }`. */
   readonly reference?: string;
 }
@@ -129,7 +141,7 @@ export type QueueJobState =
  * A job at the time of a call. Fields that are not known are absent. Passed to a call, this object means exactly this
  * job, even after its id is reused. A copy means the newest job with the id.
  */
-export interface QueueJob<Data> {
+export interface QueueJob<Data, Result = unknown> {
   /** A job that was added without an id, such as one from a schedule, gets one that begins with `proglog:`. */
   readonly id: string;
   readonly state: QueueJobState;
@@ -137,18 +149,68 @@ export interface QueueJob<Data> {
   readonly data?: Data;
   readonly priority?: Priority;
   readonly key?: string;
-  /** The attempts so far, including a running one. Absent for a finished job. */
+  readonly tenant?: string;
+  /** The attempts so far, including a running one. */
   readonly attempts?: number;
   /** For an active job: the last value that its handler passed to `progress()`. */
   readonly progress?: unknown;
+  /** For a finished job of a queue that stores outcomes: what its handler has returned, after a round trip through JSON. */
+  readonly result?: Result;
   /**
    * The last error, or why the server has cancelled the job. For a dead job, it needs the permission `consume` for the
    * dead-letter queue.
    */
   readonly error?: string;
+  /** The message in `error`, without the class, the causes and the stack. */
+  readonly errorMessage?: string;
   /** For a delayed or retrying job: when it is due. */
   readonly nextAttemptAt?: Date;
   readonly addedAt?: Date;
+  /** For an ended job that has run: when its first attempt began. */
+  readonly startedAt?: Date;
+  readonly endedAt?: Date;
+}
+
+/** The options of `outcomes()`. */
+export interface OutcomesOptions extends SignalOptions {
+  /**
+   * The `cursor` of the last outcome that you have processed.
+   * @defaultValue the stream begins with the oldest stored outcome
+   */
+  readonly after?: string | undefined;
+  /**
+   * If true, the stream keeps waiting for jobs to end.
+   * @defaultValue `false`
+   */
+  readonly follow?: boolean | undefined;
+}
+
+/** An item of `outcomes()`: a job's ending, or a `count` of endings, as after `cancelAll`. */
+export interface QueueOutcome<Result = unknown> extends Pick<
+  QueueJob<unknown, Result>,
+  "key" | "tenant" | "attempts" | "result" | "errorMessage" | "addedAt" | "startedAt"
+> {
+  /** Pass it as `after` to resume behind this item, even in another process. */
+  readonly cursor: string;
+  readonly state: "finished" | "dead" | "cancelled";
+  readonly endedAt: Date;
+  /** Absent if the item has a `count`. */
+  readonly id?: string;
+  /** The number of jobs, if the item does not name one. It then has none of the other optional fields. */
+  readonly count?: number;
+}
+
+/** The result of `stats()`. The three totals count since the queue was created, or migrated from release 0.9.0. */
+export interface QueueStats {
+  readonly paused: boolean;
+  /** The number of connected workers. */
+  readonly workers: number;
+  /** Since when the oldest waiting job has been due. Undefined if no job is waiting. */
+  readonly oldestWaitingAt: Date | undefined;
+  readonly finished: number;
+  /** A job that is retried and dies again counts twice. */
+  readonly dead: number;
+  readonly cancelled: number;
 }
 
 /**
@@ -158,12 +220,19 @@ export interface QueueJob<Data> {
 export type QueueJobReference =
   string | { readonly id: string; readonly reference?: string | null | undefined };
 
-export interface QueueListOptions extends SignalOptions {
+export interface TenantOptions extends SignalOptions {
+  /** Limits the call to the jobs of this tenant. */
+  readonly tenant?: string | undefined;
+}
+
+export interface QueueListOptions extends TenantOptions {
   readonly state: Exclude<QueueJobState, "cancelled" | "unknown">;
 }
 
 export interface CancelAllOptions extends SignalOptions {
   readonly state: CancellableState;
+  /** Limits the call to the jobs of this tenant. `undefined` is rejected, so that a missing value cannot cancel all jobs. */
+  readonly tenant?: string;
 }
 
 /** Set either `cron` or `everyMs`. The options `priority`, `key`, `tenant`, `attempts` and `backoff` apply to each job. */
@@ -220,6 +289,7 @@ export interface ActiveJob<Data> {
   readonly id: string;
   readonly data: Data;
   readonly key: string | undefined;
+  readonly tenant: string | undefined;
   readonly priority: Priority;
   /** The attempt number, starting at 1. It increases after each failure, and after a worker has crashed with the job. */
   readonly attempt: number;
@@ -227,7 +297,12 @@ export interface ActiveJob<Data> {
   readonly addedAt: Date;
   /** For a job that a schedule has added: the schedule's id, and the time for which the job was planned. */
   readonly schedule: { readonly id: string; readonly at: Date } | undefined;
-  /** Aborted when the lease is lost, or the handler or `close` times out. Another worker may then get the job. */
+  /** The job's `attempts`, or else the worker's. Crashes do not count towards it, so `attempt` can exceed it. */
+  readonly attemptsMax: number;
+  /**
+   * Aborted when the job is cancelled, with the code `CANCELLED` in its `reason`. It is also aborted when the lease is
+   * lost, or the handler or `close` times out. Another worker may then get the job.
+   */
   readonly signal: AbortSignal;
   /**
    * Reports up to 1 KiB of JSON, which `get` returns as `progress` while the job is active. Await the promise before
@@ -251,17 +326,21 @@ export interface ActiveJob<Data> {
   ) => { readonly id: string };
 }
 
+/** What a handler returns. It has no result if it postpones or rejects its job. */
+// oxlint-disable-next-line typescript/no-invalid-void-type -- handlers write `return job.postpone()`
+export type HandlerResult<Result> = Result | void | PromiseLike<Result | void>;
+
 /** The job that `onError` gets. */
 export interface FailedJob<Data> extends Pick<
   ActiveJob<Data>,
-  "id" | "key" | "priority" | "attempt"
+  "id" | "key" | "tenant" | "priority" | "attempt"
 > {
   /** Undefined if the data is invalid, or could not be decoded. */
   readonly data: Data | undefined;
 }
 
 /** The options of `work()`: those of `consumer()` and `run()`, with these differences. */
-export interface WorkOptions<Data>
+export interface WorkOptions<Data, Result = unknown>
   extends
     Omit<ConsumerOptions, "backoff" | "onError">,
     Omit<RunOptions, "onError">,
@@ -271,6 +350,14 @@ export interface WorkOptions<Data>
    * @defaultValue 10
    */
   readonly concurrency?: number | undefined;
+  /**
+   * Limits the running jobs and the starts per second of each tenant, across all workers. A tenant at its limit delays
+   * no other. Jobs without a tenant are not limited.
+   * @defaultValue no limits
+   */
+  readonly perTenant?:
+    | { readonly concurrency?: number | undefined; readonly ratePerSecond?: number | undefined }
+    | undefined;
   /**
    * The number of failures after which a job is dead, unless it has its own. A job that keeps crashing its workers
    * dies even with `Infinity`.
@@ -298,6 +385,12 @@ export interface WorkOptions<Data>
    * misses a death if this process stops or loses its connection first.
    */
   readonly onDead?: ((job: ActiveJob<Data>, error: Error) => unknown) | undefined;
+  /**
+   * Called with the handler's return value once the job has committed as finished. `close()` waits for it.
+   *
+   * It is missed if this process stops or loses its connection or lease first. To see every job, use `outcomes()`.
+   */
+  readonly onFinished?: ((job: ActiveJob<Data>, result: Result) => unknown) | undefined;
 }
 
 /** A running worker, returned by `queue.work()`. */

@@ -1,6 +1,6 @@
 /** Runs a queue's handler in a `GroupConsumer`. */
 import { bindContext, hasCode, isError, limits, ProglogError, rejected } from "#base";
-import type { ConsumerOrder } from "#base";
+import type { ConsumerOrder, WorkSettings } from "#base";
 import { isTemporary, notDecoded, notValid } from "../temporary-failure.ts";
 import { HANDLER_PREFIX, named } from "../worker/call-stack.ts";
 import type { Delivery } from "../worker/consumer-types.ts";
@@ -20,16 +20,22 @@ import type { RetryLimits, RetryRules } from "../worker/retry-rules.ts";
 import { HandledJob, positionOf } from "./active-job.ts";
 import { checkQueueOptions, checkQueueRetries } from "./mistakes.ts";
 import { retriesOf } from "./new-jobs.ts";
-import type { QueueContext } from "./ports.ts";
+import { tenantSettingsOf } from "./per-tenant.ts";
+import { type QueueContext, withSettings } from "./ports.ts";
 import type { ActiveJob, FailedJob, QueueWorker, WorkOptions } from "./types.ts";
-import { asQueue } from "./ports.ts";
 
-const OPTIONS = { ...CONSUMER_OPTIONS, ...RUN_OPTIONS, onDead: true } as const;
+const OPTIONS = {
+  ...CONSUMER_OPTIONS,
+  ...RUN_OPTIONS,
+  perTenant: true,
+  onDead: true,
+  onFinished: true,
+} as const;
 
-export function startWorker<Data>(
+export function startWorker<Data, Result>(
   queue: QueueContext,
   handler: (job: ActiveJob<Data>) => unknown,
-  options: WorkOptions<Data>,
+  options: WorkOptions<Data, Result>,
 ): QueueWorker {
   checkFunction("the handler passed to work()", handler);
   checkQueueOptions("work()", options, OPTIONS);
@@ -38,6 +44,8 @@ export function startWorker<Data>(
   checkQueueRetries({ attempts, backoff: range });
   if (onError !== undefined) checkFunction("onError", onError);
   if (onDead !== undefined) checkFunction("onDead", onDead);
+  if (options.onFinished !== undefined) checkFunction("onFinished", options.onFinished);
+  const perTenant = tenantSettingsOf(options);
   if (from !== undefined && from !== "start") {
     throw rejected(
       'a queue\'s worker cannot skip jobs with "from": remove it, and call cancelAll({ state: "waiting" })',
@@ -46,7 +54,7 @@ export function startWorker<Data>(
   const own = Object.entries(options).filter(([name]) => CONSUMER_OPTIONS[name] === true);
   // With unlimited attempts, the server would never give up on a job that crashes its workers.
   const settings = { attempts: Math.min(attempts, ATTEMPTS_MAX), backoff: range, from: undefined };
-  const consumer = new GroupConsumer(withOrder(queue, order), queue.topic, queue.group, {
+  const consumer = new GroupConsumer(portsOf(queue, perTenant, order), queue.topic, queue.group, {
     ...Object.fromEntries(own),
     ...settings,
     onError:
@@ -78,10 +86,15 @@ export function startWorker<Data>(
  * `queue()` creates the group before any worker has chosen an order. So a worker changes the order before its first
  * call, if the group has not handled anything. Otherwise, that call reports the conflict.
  */
-function withOrder(queue: QueueContext, order: ConsumerOrder = "key"): WorkerPorts {
+function portsOf(
+  queue: QueueContext,
+  perTenant: WorkSettings,
+  order: ConsumerOrder = "key",
+): WorkerPorts {
   const { ports, admin, topic, group } = queue;
+  const settings = { ...queue.settings, ...perTenant };
   const work: WorkerPorts["work"] = (request, signal) =>
-    ports.worker.work(asQueue(request), signal);
+    ports.worker.work(withSettings(request, settings), signal);
   if (order === "key") return { ...ports.worker, work };
   const adopt = async (): Promise<void> => {
     const { topics, partitions } = await admin.describeGroup(group);
@@ -100,18 +113,19 @@ function withOrder(queue: QueueContext, order: ConsumerOrder = "key"): WorkerPor
   };
 }
 
-/** Decodes jobs for the handler, and decides what follows their failures. */
-class JobRunner<Data> implements RetryRules {
+/** Decodes jobs for the handler, and decides what follows their ends. */
+class JobRunner<Data, Result> implements RetryRules {
   readonly #queue: QueueContext;
   readonly #handler: (job: ActiveJob<Data>) => unknown;
   readonly #backoff: WorkOptions<Data>["backoff"];
   readonly #limits: RetryLimits;
   readonly afterFailure: RetryRules["afterFailure"];
+  readonly afterSuccess: RetryRules["afterSuccess"];
 
   constructor(
     queue: QueueContext,
     handler: (job: ActiveJob<Data>) => unknown,
-    { backoff, onDead }: WorkOptions<Data>,
+    { backoff, onDead, onFinished }: WorkOptions<Data, Result>,
     defaults: RetryLimits,
   ) {
     this.#queue = queue;
@@ -123,8 +137,16 @@ class JobRunner<Data> implements RetryRules {
       reportDeath &&
       (async (record, error, signal) => {
         const job = jobOf<Data>(record);
-        if (job !== undefined && (await this.#hasDied(record, signal))) {
+        if (job !== undefined && (await this.#hasEnded("dead", record, signal))) {
           await reportDeath(job, asError(error));
+        }
+      });
+    const reportSuccess = onFinished && bindContext(onFinished);
+    this.afterSuccess =
+      reportSuccess &&
+      (async (record, returned, isConfirmed, signal) => {
+        if (isConfirmed || (await this.#hasEnded("finished", record, signal))) {
+          await reportSuccess(jobOf<Data>(record) as ActiveJob<Data>, returned as Result);
         }
       });
   }
@@ -145,19 +167,19 @@ class JobRunner<Data> implements RetryRules {
     return this.#runDecoded(record, data as PromiseLike<Data>);
   };
 
-  async #runDecoded(record: Delivery, decoding: PromiseLike<Data>): Promise<void> {
+  async #runDecoded(record: Delivery, decoding: PromiseLike<Data>): Promise<unknown> {
     let data: Data;
     try {
       data = await decoding;
     } catch (cause) {
       rejectInvalid(record, cause);
-      return;
+      return undefined;
     }
-    await this.#run(record, data);
+    return await this.#run(record, data);
   }
 
   #run(record: Delivery, data: Data): unknown {
-    const job = new HandledJob(this.#queue, record, data);
+    const job = new HandledJob(this.#queue, record, data, this.#limits.attempts);
     (record as WithJob<Data>)[JOB] = job;
     return callHandler(this.#handler, job);
   }
@@ -191,21 +213,26 @@ class JobRunner<Data> implements RetryRules {
   }
 
   /** Only the server knows, because `attempt` also counts expired leases, and a result can be too late. */
-  async #hasDied(record: Delivery, signal: AbortSignal): Promise<boolean> {
+  async #hasEnded(
+    state: "finished" | "dead",
+    record: Delivery,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const queue = this.#queue;
     const { jobs } = queue.ports;
     const position = positionOf(queue, record);
     try {
       let job = await jobs.state(queue, queue.group, position, signal);
       // A job stays active until its dead letter is written.
-      if (job.state === "active" && job.attempts === record.attempt) {
+      if (state === "dead" && job.state === "active" && job.attempts === record.attempt) {
         job = await jobs.wait(queue, queue.group, position, { signal });
       }
-      return job.state === "dead" && job.attempts === record.attempt;
+      return job.state === state && (job.attempts ?? record.attempt) === record.attempt;
     } catch (cause) {
       if (hasCode(cause, "CANCELLED")) return false;
       const { code, message } = ProglogError.from(cause);
-      const text = `onDead was not called, because the job's state is not known: ${message}`;
+      const option = state === "dead" ? "onDead" : "onFinished";
+      const text = `${option} was not called, because the job's state is not known: ${message}`;
       throw new ProglogError(code, text, { cause });
     }
   }

@@ -6,6 +6,7 @@ import {
   checkRecord,
   checkTopicName,
   DEFAULT_TOPIC,
+  type Delay,
   isPriority,
   JOB_ID_HEADER,
   type Lease,
@@ -67,6 +68,9 @@ const NO_SIZES: OutputSizes = { bytes: 0, framedBytes: 0, headers: 0 };
 /** The client replaces the priority with a partition when it sends the output. */
 export type PrioritizedOutput = WorkOutput & PriorityOptions;
 
+/** The options of an output that only a queue has. */
+type QueueFields = Pick<Delay, "tenant" | "replace">;
+
 /** The outcome that a handler has requested instead of `done`. */
 export type Verdict =
   | { readonly outcome: "release"; readonly delayMs: number }
@@ -80,6 +84,9 @@ export class Handling {
   readonly startedMs: number;
   span: HandlerSpan | undefined;
   verdict: Verdict | undefined;
+  /** The handler's return value, and its JSON text if the group stores it. */
+  returned: unknown;
+  result: string | undefined;
   outputs: PrioritizedOutput[] | undefined;
   outputSizes: OutputSizes = NO_SIZES;
   /** Each resolves once an asynchronous codec has filled in the value of an output. */
@@ -221,6 +228,17 @@ class DeliveredRecord implements Delivery {
     record.#handling.verdict = { outcome: "fail", reason };
   }
 
+  static addJob(
+    record: DeliveredRecord,
+    codec: OutputCodec,
+    data: unknown,
+    { tenant, replace, ...options }: TypedOutputOptions & QueueFields,
+  ): void {
+    record.#running("add");
+    const own = (tenant ?? replace) === undefined ? undefined : { tenant, replace };
+    record.#produceValue(codec, data, options, own);
+  }
+
   get signal(): AbortSignal {
     return this.#handling.signal;
   }
@@ -256,13 +274,19 @@ class DeliveredRecord implements Delivery {
     else handling.putOutput(this.#outputOf(topic as string, input as ProducerRecord, options));
   }
 
-  #produceValue(codec: OutputCodec, value: unknown, options: TypedOutputOptions = {}): void {
+  #produceValue(
+    codec: OutputCodec,
+    value: unknown,
+    options: TypedOutputOptions = {},
+    job?: QueueFields,
+  ): void {
     const handling = this.#handling;
     checkNames("produce()", options, TYPED_OPTIONS);
     const { key, headers, timestampMs, partition = codec.partition, ...others } = options;
     // Check and copy the other fields now. The output also keeps its position while an asynchronous codec runs.
     const fields = { value: "", key, headers: codec.headersOf(headers), timestampMs };
-    const blank = this.#outputOf(codec.topic, fields, withFields(others, { partition }));
+    const plain = this.#outputOf(codec.topic, fields, withFields(others, { partition }));
+    const blank = job ? withFields(plain, { delay: withFields(plain.delay ?? {}, job) }) : plain;
     const at = handling.outputs?.length ?? 0;
     const put = (bytes: Uint8Array): void => {
       const record = this.#recordOf(withFields(blank.record, { value: bytes }));
@@ -333,6 +357,16 @@ readable(DeliveredRecord.prototype);
  */
 export function failDelivery(record: Delivery, reason: unknown): void {
   DeliveredRecord.fail(record as DeliveredRecord, reason);
+}
+
+/** Like `record.produce` for a typed topic, with the options of a queue's job. */
+export function addJobTo(
+  record: Delivery,
+  codec: OutputCodec,
+  data: unknown,
+  options: TypedOutputOptions & QueueFields,
+): void {
+  DeliveredRecord.addJob(record as DeliveredRecord, codec, data, options);
 }
 
 function progressText(value: unknown): string {

@@ -23,6 +23,16 @@ export function describeError(thrown: unknown): string {
   return (fits ? brief : shortened(textsOf(thrown, "all"))).join("; cause: ");
 }
 
+/** The message alone, for an application's users. Undefined if the value has none. */
+export function errorMessageOf(thrown: unknown): string | undefined {
+  try {
+    const message = (thrown as { readonly message?: unknown } | null)?.message ?? thrown;
+    return typeof message === "string" ? textPrefix(message, limits.laneErrorBytesMax) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** Truncates the texts to equal shares of the limit. Short texts leave their unused share to longer texts. */
 function shortened(texts: readonly string[]): string[] {
   const sizes = texts.map((text) => utf8Length(text)).sort((a, b) => a - b);

@@ -1,4 +1,4 @@
-import { type Lease, type LeasedRecord, limits, type WorkResult } from "#base";
+import { type Lease, type LeasedRecord, limits, type ProglogError, type WorkResult } from "#base";
 import type { Handling } from "./delivery.ts";
 
 /**
@@ -34,6 +34,11 @@ export class HeldLease {
    * record with the rejected result would be finished without its outputs.
    */
   isVoid = false;
+  /**
+   * Set when the server reports that the first unfinished record was cancelled. The worker no longer extends the lease,
+   * but releases it when the handler returns, which ends the job.
+   */
+  cancellation: ProglogError | undefined;
   readonly takenMs: number;
   hasNewProgress = false;
   /** The last progress of each running record. A batch runs several records of a lease at once. */
@@ -42,6 +47,11 @@ export class HeldLease {
   constructor(lease: Lease, takenMs: number) {
     this.lease = lease;
     this.takenMs = takenMs;
+  }
+
+  /** Whether the worker must neither extend the lease nor start another of its records. */
+  get isRevoked(): boolean {
+    return this.isLost || this.cancellation !== undefined;
   }
 
   offsetAt(index: number): number {

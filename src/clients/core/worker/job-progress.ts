@@ -47,7 +47,7 @@ export class JobProgress {
     this.#cancelTimer ??= this.#clock.after(limits.jobProgressMs, () => {
       this.#cancelTimer = undefined;
       for (const held of this.#held.values()) {
-        if (held.isLost || !held.hasNewProgress) continue;
+        if (held.isRevoked || !held.hasNewProgress) continue;
         if (held.isExtending) this.#schedule();
         else this.#extend(held);
       }

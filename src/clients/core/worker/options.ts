@@ -21,12 +21,20 @@ import type {
 } from "./consumer-types.ts";
 
 const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
+/** The `WorkSettings` fields that a queue adds to the calls of its workers. */
+const QUEUE_SETTINGS = {
+  queue: true,
+  outcomes: true,
+  tenantConcurrency: true,
+  tenantRatePerSecond: true,
+} as const;
 /**
  * The `WorkSettings` fields that are copied unchanged from the consumer options of the same name. These options are
  * validated against the field definitions.
  */
 const PLAIN_SETTINGS = fieldsOf("WorkSettings").filter(
-  ({ name, isConverted }) => isConverted !== true && !(name in BACKOFF_OPTIONS),
+  ({ name, isConverted }) =>
+    isConverted !== true && !(name in BACKOFF_OPTIONS) && !(name in QUEUE_SETTINGS),
 );
 export const CONSUMER_OPTIONS: Names = {
   from: true,

@@ -1,8 +1,9 @@
-/** Lets a queue choose the retries of each record, and act once a record's last failure has committed. */
-import { limits, type ProglogError, type WorkResult } from "#base";
+/** Lets a queue choose the retries of each record, and act once a record's end has committed. */
+import { limits, type ProglogError, type WorkResponse, type WorkResult } from "#base";
 import { named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
+import type { HeldLease } from "./held-lease.ts";
 import type { WorkerSettings } from "./options.ts";
 import type { WorkerPorts } from "./ports.ts";
 import type { Problems } from "./problems.ts";
@@ -20,6 +21,31 @@ export interface RetryRules {
   /** Called once the server has responded to a failure that may have been the record's last. */
   readonly afterFailure:
     ((record: Delivery, error: unknown, signal: AbortSignal) => Promise<void>) | undefined;
+  /**
+   * Called once the server has responded to a record's success. Unless `isConfirmed`, the response leaves open whether
+   * that result has finished the record.
+   */
+  readonly afterSuccess:
+    | ((
+        record: Delivery,
+        returned: unknown,
+        isConfirmed: boolean,
+        signal: AbortSignal,
+      ) => Promise<void>)
+    | undefined;
+}
+
+/** A result whose `afterFailure` or `afterSuccess` is running, or may still run. */
+interface FollowUp {
+  readonly record: Delivery;
+  /** What the handler has thrown or returned. */
+  readonly value: unknown;
+  readonly mayDie: boolean;
+  /** The earliest time at which the lease can expire. The server also accepts a later result that has no effect. */
+  readonly deadlineMs: number;
+  isConfirmed: boolean;
+  /** Why the server has rejected the result's outputs. */
+  rejection: ProglogError | undefined;
 }
 
 interface Host {
@@ -36,24 +62,24 @@ interface Host {
 export class Retries {
   readonly #rules: RetryRules;
   readonly #host: Host;
-  /** The results whose `afterFailure` is running or may still run, with the server's rejection of their outputs. */
-  readonly #open = new Map<WorkResult, ProglogError | undefined>();
-  readonly #follow: (result: WorkResult, record: Delivery, error: unknown) => Promise<void>;
+  readonly #open = new Map<WorkResult, FollowUp>();
+  readonly #follow: (result: WorkResult, followUp: FollowUp) => Promise<void>;
   #dropped = new AbortController();
 
   constructor(rules: RetryRules, host: Host) {
     this.#rules = rules;
     this.#host = host;
-    this.#follow = named(host.handlerName, async (result, record, error) => {
+    this.#follow = named(host.handlerName, async (result, followUp) => {
       const { signal } = this.#dropped;
       await new Promise<void>((resolve) => host.afterResults(resolve));
-      const rejection = this.#open.get(result);
+      if (signal.aborted) return;
+      const { record, value, mayDie, isConfirmed, rejection } = followUp;
+      const hasFailed = result.outcome !== "done" || rejection !== undefined;
       try {
-        if (!signal.aborted && (result.outcome !== "done" || rejection !== undefined)) {
-          await rules.afterFailure?.(record, rejection ?? error, signal);
-        }
+        if (!hasFailed) await rules.afterSuccess?.(record, value, isConfirmed, signal);
+        else if (mayDie) await rules.afterFailure?.(record, rejection ?? value, signal);
       } catch (thrown) {
-        this.#report("onDead", record, thrown);
+        this.#report(hasFailed ? "onDead" : "onFinished", record, thrown);
       }
       if (this.#open.delete(result)) host.followUpEnded();
     });
@@ -81,18 +107,47 @@ export class Retries {
     }
   }
 
-  /** Call this after queueing a result that fails or rejects its record, or has outputs that the server can reject. */
-  queued(result: WorkResult, record: Delivery, error: unknown): void {
-    if (this.#rules.afterFailure === undefined) return;
-    const attempts = this.limitsOf(record)?.attempts ?? this.#host.attempts;
-    if (result.outcome !== "reject" && record.attempt < attempts) return;
-    this.#open.set(result, undefined);
-    void this.#follow(result, record, error);
+  /** Whether each finished record needs a result of its own. */
+  get followsSuccesses(): boolean {
+    return this.#rules.afterSuccess !== undefined;
+  }
+
+  /** Call this after queueing the result of a handler that has thrown or returned `value`. */
+  queued(result: WorkResult, record: Delivery, value: unknown, held: HeldLease): void {
+    const isDone = result.outcome === "done";
+    const mayDie =
+      this.#rules.afterFailure !== undefined &&
+      (!isDone || result.outputs !== undefined) &&
+      (result.outcome === "reject" ||
+        record.attempt >= (this.limitsOf(record)?.attempts ?? this.#host.attempts));
+    if (!mayDie && !(isDone && this.followsSuccesses && !held.isLost)) return;
+    const { deadlineMs } = held;
+    const followUp = {
+      record,
+      value,
+      mayDie,
+      deadlineMs,
+      isConfirmed: false,
+      rejection: undefined,
+    };
+    this.#open.set(result, followUp);
+    void this.#follow(result, followUp);
+  }
+
+  /** Do not call this for a retried call, because its lost response may have rejected a result. */
+  responded(results: readonly WorkResult[], response: WorkResponse, nowMs: number): void {
+    if (!this.hasFollowUps) return;
+    const refused = new Set(response.refused.map(({ lease }) => lease));
+    for (const result of results) {
+      const followUp = refused.has(result.lease) ? undefined : this.#open.get(result);
+      if (followUp !== undefined) followUp.isConfirmed = nowMs < followUp.deadlineMs;
+    }
   }
 
   outputsRejected(results: readonly WorkResult[], error: ProglogError): void {
     for (const result of results) {
-      if (result.outcome === "done" && this.#open.has(result)) this.#open.set(result, error);
+      const followUp = result.outcome === "done" ? this.#open.get(result) : undefined;
+      if (followUp !== undefined) followUp.rejection = error;
     }
   }
 

@@ -3,6 +3,7 @@ import {
   Deque,
   type HeldRange,
   isError,
+  JOB_CANCELLED,
   limits,
   type LinkedWorker,
   NO_ROOM,
@@ -14,12 +15,14 @@ import {
 } from "#base";
 import { Batch, type BatchCall } from "./batch.ts";
 import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
+import { CancellationChecks, cancellationOf } from "./cancellations.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { finishEncodings, Handling } from "./delivery.ts";
-import { describeError, describeOrigin } from "./error-text.ts";
+import { describeError, describeOrigin, errorMessageOf } from "./error-text.ts";
 import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { JobProgress } from "./job-progress.ts";
+import { encodeResult } from "./job-results.ts";
 import { LateReleases } from "./late-releases.ts";
 import { ATTEMPTS_MAX } from "./options.ts";
 import { Overrun } from "./overrun.ts";
@@ -75,6 +78,11 @@ export class Worker {
   readonly #exchange: WorkExchange;
   readonly #jobProgress: JobProgress;
   readonly #retries: Retries | undefined;
+  readonly #cancellations: CancellationChecks | undefined;
+  /** The results for cancelled jobs. Their leases may have expired, which is no error. */
+  readonly #afterCancellation = new WeakSet<WorkResult>();
+  /** Whether the group stores the values that handlers return. Any process can turn that on, so the server says it. */
+  #storesResults = false;
   #concurrency: number;
   /**
    * The keepers that extend leases while the event loop is blocked. Each repeats a single `Work` request, so several
@@ -124,7 +132,9 @@ export class Worker {
       const { record } = handling;
       try {
         const span = (handling.span = ports.trace?.(record, options.group));
-        await (span === undefined ? handler(record) : span.within(() => handler(record)));
+        const running = span === undefined ? handler(record) : span.within(() => handler(record));
+        handling.returned = await running;
+        if (this.#storesResults) encodeResult(handling);
         if (handling.encodings !== undefined) await finishEncodings([handling]);
         handling.traceOutputs();
       } catch (thrown) {
@@ -163,6 +173,9 @@ export class Worker {
     this.#jobProgress = new JobProgress(ports.clock, this.#exchange, this.#held, (held) =>
       this.#extend(held),
     );
+    this.#cancellations =
+      options.rules &&
+      new CancellationChecks(ports.clock, this.#held, (held) => this.#extend(held));
     this.#retries =
       options.rules &&
       new Retries(options.rules, {
@@ -275,6 +288,9 @@ export class Worker {
     const { leaseMs } = this.#options.settings;
     const nowMs = this.#ports.clock.monotonic();
     this.#turnMs = nowMs;
+    if (response.outcomes === true) this.#storesResults = this.#options.rules !== undefined;
+    else if (response.leases.length > 0) this.#storesResults = false;
+    if (!completed.isRepeated) this.#retries?.responded(results, response, nowMs);
     const taken = response.leases.map((lease) => new HeldLease(lease, nowMs));
     if (this.#options.size !== undefined && taken.length > 0) {
       const batch = new Batch(taken);
@@ -291,7 +307,7 @@ export class Worker {
     for (const rejection of response.refused) this.#rejected(rejection, completed);
     for (const { outcome, lease } of results) {
       const held = outcome === "extend" ? this.#held.get(lease) : undefined;
-      if (held === undefined || held.isLost) continue;
+      if (held === undefined || held.isRevoked) continue;
       held.confirm(sentMs, nowMs, leaseMs);
       if (held.isStalled) this.#continue(held);
     }
@@ -303,6 +319,7 @@ export class Worker {
     // new lease could expire before the existing timer fires.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
     if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
+    this.#cancellations?.start();
     if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) {
       if (this.#state === "running") this.heldBack = response.heldBack ?? [];
       this.close();
@@ -313,7 +330,14 @@ export class Worker {
   #rejected({ lease, error }: WorkRefusal, { results, isRepeated }: CompletedCall): void {
     const held = this.#held.get(lease);
     const sent = results.filter((result) => result.lease === lease);
-    const isVoid = error.code !== "LEASE_LOST" || sent.some(({ outputs }) => outputs !== undefined);
+    if (error.details["reason"] === JOB_CANCELLED) {
+      if (held !== undefined) this.#cancelled(held, sent);
+      return;
+    }
+    if (sent.some((result) => this.#afterCancellation.has(result))) return;
+    const isVoid =
+      error.code !== "LEASE_LOST" ||
+      sent.some((each) => (each.outputs ?? each.result) !== undefined);
     if (isVoid) this.#exchange.discard(lease);
     const record = held?.handling?.record;
     const offset = record?.offset ?? sent[0]?.offset;
@@ -339,6 +363,16 @@ export class Worker {
     }
   }
 
+  #cancelled(held: HeldLease, sent: readonly WorkResult[]): void {
+    const { handling } = held;
+    // In a run, the cancelled job may have returned already. The next extension then reports that.
+    const offset = held.offsetAt(held.next);
+    if (held.isRevoked || !sent.some((result) => result.offset === offset)) return;
+    held.cancellation = cancellationOf(handling ? this.#describe(handling.record) : "the job");
+    if (handling === undefined) this.#continue(held);
+    else this.#abort(handling, held.cancellation);
+  }
+
   /** Starts handlers for the records that are ready. If the worker is closing and idle, completes the shutdown. */
   #advance(): void {
     while (this.#state === "running" && !this.#isYielding && !this.#exchange.isFull) {
@@ -351,7 +385,7 @@ export class Worker {
       }
       this.#ready.shift();
       if (next instanceof Batch) this.#startBatch(next, nowMs);
-      else if (!next.isLost) this.#start(next, nowMs);
+      else if (!next.isRevoked) this.#start(next, nowMs);
     }
     if (this.#state !== "closing" || this.#held.size > 0 || !this.#exchange.isIdle) return;
     if (!this.#hasFollowUps && !this.#exchange.leave()) this.#end();
@@ -392,7 +426,7 @@ export class Worker {
         this.#giveUpFailed(held, "fail", record, error, message);
       });
       this.#abort(handling, error);
-      this.#reportFailure(record, error, message);
+      if (held.cancellation === undefined) this.#reportFailure(record, error, message);
     });
   }
 
@@ -498,15 +532,16 @@ export class Worker {
 
   /**
    * Called when a handler returns or throws. Returns false if the caller must ignore that outcome, because the record
-   * already has a result, or because `close` has aborted the handler.
+   * already has a result, or because `close` or a cancellation has aborted the handler.
    */
   #handlerEnded(held: HeldLease, handling: Handling): boolean {
     handling.hasReturned = true;
     handling.overrun?.end();
     if (handling.isDecided) return false;
-    if (this.#interruption === undefined) return true;
+    const interruption = held.cancellation ?? this.#interruption;
+    if (interruption === undefined) return true;
     // Release the record even if the aborted handler returned normally: it may have stopped halfway.
-    this.#leave(held, handling, this.#interruption.message);
+    this.#leave(held, handling, interruption.message);
     this.#giveUp(held, "release");
     this.#advance();
     return false;
@@ -541,12 +576,20 @@ export class Worker {
       this.#leave(held, handling, undefined);
       const offset = held.offsetAt(held.next);
       held.next += 1;
-      if (outputs !== undefined && !held.isVoid) {
+      const isOwn = (outputs ?? handling.result) !== undefined || this.#retries?.followsSuccesses;
+      if (isOwn === true && !held.isVoid) {
         held.reported = held.next;
         const { lease } = held.lease;
-        const result = { lease, offset, outcome: "done", outputs } as const;
-        this.#exchange.add(result, outputSizes.framedBytes, this.#retries?.limitsOf(record));
-        this.#retries?.queued(result, record, undefined);
+        const result = {
+          lease,
+          offset,
+          outcome: "done",
+          outputs,
+          result: handling.result,
+        } as const;
+        const retries = outputs && this.#retries?.limitsOf(record);
+        this.#exchange.add(result, outputSizes.framedBytes, retries);
+        this.#retries?.queued(result, record, handling.returned, held);
       }
     }
   }
@@ -617,7 +660,7 @@ export class Worker {
     if (held.next === length) {
       if (size === undefined && runRecordsMax > 1) this.#adaptRuns(held);
       this.#drop(held);
-    } else if (this.#state !== "running" || held.isLost || this.#isOverfull) {
+    } else if (this.#state !== "running" || held.isRevoked || this.#isOverfull) {
       this.#giveUp(held, "release");
     } else {
       if (size === undefined) this.#ready.push(held);
@@ -634,7 +677,9 @@ export class Worker {
     if (held.isLost) return;
     const error = text === undefined ? undefined : textPrefix(text, limits.laneErrorBytesMax);
     const offset = held.offsetAt(held.next);
-    this.#exchange.add({ lease: held.lease.lease, offset, outcome, delayMs, error });
+    const result = { lease: held.lease.lease, offset, outcome, delayMs, error };
+    if (held.cancellation !== undefined) this.#afterCancellation.add(result);
+    this.#exchange.add(result);
   }
 
   /** Like `giveUp`, for a record whose handler has failed or rejected it. */
@@ -645,8 +690,11 @@ export class Worker {
     thrown: unknown,
     text: string,
   ): void {
+    if (held.isRevoked) {
+      this.#giveUp(held, "release");
+      return;
+    }
     this.#drop(held);
-    if (held.isLost) return;
     const retries = this.#retries;
     const result = {
       lease: held.lease.lease,
@@ -654,9 +702,10 @@ export class Worker {
       outcome,
       delayMs: outcome === "fail" ? retries?.delayMsAfter(record, thrown) : undefined,
       error: textPrefix(text, limits.laneErrorBytesMax),
+      errorMessage: errorMessageOf(thrown),
     };
     this.#exchange.add(result, 0, retries?.limitsOf(record));
-    retries?.queued(result, record, thrown);
+    retries?.queued(result, record, thrown, held);
   }
 
   #drop(held: HeldLease): void {
@@ -694,7 +743,7 @@ export class Worker {
   }
 
   #extend(held: HeldLease): void {
-    if (held.isExtending || held.isLost) return;
+    if (held.isExtending || held.isRevoked) return;
     held.isExtending = true;
     this.#reportDone(held);
     for (const result of held.takeExtensions()) this.#exchange.add(result);
@@ -711,7 +760,7 @@ export class Worker {
     const results: WorkResult[] = [];
     let deadlineMs = Infinity;
     for (const [lease, held] of this.#held) {
-      if (held.isLost) continue;
+      if (held.isRevoked) continue;
       // Send the lease's first offset instead of the current offset. The server marks all records before the given
       // offset as finished, which is unsafe while their outputs may still be unsent.
       results.push({ lease, offset: held.offsetAt(0), outcome: "extend" });
@@ -844,6 +893,7 @@ export class Worker {
     this.#cancelExtension?.();
     this.#cancelProgress?.();
     this.#jobProgress.stop();
+    this.#cancellations?.stop();
     this.#retries?.drop();
     this.#cancelTimeout?.();
     this.#resolveEnded(this.#failure);

@@ -106,7 +106,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
     };
   },
   WorkResponse(reader, decoder, fields) {
-    let v0: unknown, v1: unknown, v2 = 0, v3: unknown, v4: unknown, v5: unknown;
+    let v0: unknown, v1: unknown, v2 = 0, v3: unknown, v4: unknown, v5: unknown, v6: unknown;
     while (reader.next()) {
       switch (reader.field) {
         case 1: v0 = decoder.readField(fields[0]!, reader, v0); break;
@@ -114,7 +114,8 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
         case 3: v2 = reader.safeUint64("lag_records"); break;
         case 4: v3 = decoder.readField(fields[3]!, reader, v3); break;
         case 5: v4 = decoder.readField(fields[4]!, reader, v4); break;
-        case 20: v5 = decoder.readField(fields[5]!, reader, v5); break;
+        case 6: v5 = decoder.readField(fields[5]!, reader, v5); break;
+        case 20: v6 = decoder.readField(fields[6]!, reader, v6); break;
         default: reader.skip();
       }
     }
@@ -124,7 +125,8 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
       lagRecords: v2,
       heldBack: v3 === undefined ? undefined : decoder.finish(fields[3]!, v3),
       waits: v4 === undefined ? undefined : decoder.finish(fields[4]!, v4),
-      topicEpoch: v5 === undefined ? undefined : decoder.finish(fields[5]!, v5),
+      outcomes: v5 === undefined ? undefined : decoder.finish(fields[5]!, v5),
+      topicEpoch: v6 === undefined ? undefined : decoder.finish(fields[6]!, v6),
     };
   },
 };
@@ -171,5 +173,6 @@ export const ENCODERS: Readonly<Record<string, CompiledEncoder>> = {
     encoder.field(fields[2]!, message["lagRecords"]) +
     (message["heldBack"] === undefined ? 0 : encoder.field(fields[3]!, message["heldBack"])) +
     (message["waits"] === undefined ? 0 : encoder.field(fields[4]!, message["waits"])) +
-    (message["topicEpoch"] === undefined ? 0 : encoder.field(fields[5]!, message["topicEpoch"])),
+    (message["outcomes"] === undefined ? 0 : encoder.field(fields[5]!, message["outcomes"])) +
+    (message["topicEpoch"] === undefined ? 0 : encoder.field(fields[6]!, message["topicEpoch"])),
 };

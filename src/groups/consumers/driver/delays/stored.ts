@@ -181,7 +181,7 @@ export function decodeRelease(cursor: RecordCursor): Release | undefined {
 }
 
 /** The fields of a result that identify its job. */
-export type Located = Omit<ScheduleResult, "id" | "atMs" | "duplicate" | "heldBy">;
+export type Located = Omit<ScheduleResult, "id" | "atMs" | "duplicate">;
 
 /** The result of the first call with a `dedupeId`. It is stored so that duplicate calls get the same response. */
 export type Marker = readonly [atMs: number, generatedId: string, job?: Located];

@@ -690,6 +690,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "WorkResponse.lag_records": "The number of records that the group has not finished.",
   "WorkResponse.held_back": "The records that the group will receive once open transactions end. Present only if there is no lag.",
   "WorkResponse.waits": "Why records of the group are not delivered.",
+  "WorkResponse.outcomes": "True if the group stores outcomes, so the worker should report each job's `result`.",
   "WorkResponse.topic_epoch": "Not set for the topic \"default\".",
   "Bound": "A position in each searched partition.",
   "SearchRequest.text": "Records must contain this text of at most 256 bytes. An empty text matches all records.",
