@@ -238,7 +238,7 @@ export interface CancelAllOptions extends SignalOptions {
 /** Set either `cron` or `everyMs`. The options `priority`, `key`, `tenant`, `attempts` and `backoff` apply to each job. */
 export interface QueueScheduleOptions
   extends
-    Pick<AddOptions, "priority" | "key" | "attempts" | "backoff">,
+    Pick<AddOptions, "priority" | "key" | "tenant" | "attempts" | "backoff">,
     WithoutBullMq<"pattern" | "every" | "tz"> {
   /** A cron expression such as `0 9 * * MON`. With six fields, the first is the second. */
   readonly cron?: string | undefined;
@@ -255,7 +255,6 @@ export interface QueueScheduleOptions
    * they can run together.
    */
   readonly overlap?: "allow" | "skip" | undefined;
-  readonly tenant?: string | undefined;
 }
 
 /** An item of `schedules()`, with the options that the schedule has. */
