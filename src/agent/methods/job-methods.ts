@@ -55,11 +55,18 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
     },
     CancelJobs: async (request, ...call) => {
       const { jobs, key, caller } = await open(request, ...call);
-      return { cancelled: await jobs.cancelAll(key, cancellableStateOf(request.state), caller) };
+      return {
+        cancelled: await jobs.cancelAll(
+          key,
+          cancellableStateOf(request.state),
+          caller,
+          request.tenant,
+        ),
+      };
     },
     GetJobCounts: async (request, ...call) => {
       const { jobs, key, caller, noted } = await open(request, ...call);
-      return noted(await jobs.counts(key, caller));
+      return noted(await jobs.counts(key, caller, request));
     },
     ListJobs: async (request, access, signal, sender) => {
       const { jobs, key, caller, noted } = await open(request, access, signal, sender);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { cancel, cancelRow, withoutCancelled } from "./cancel.ts";
+import { cancel, cancelRow, withoutHidden } from "./cancel.ts";
 import { openDueJobs } from "./held-jobs.ts";
 import { Fixture } from "./testing/fixture.ts";
 
@@ -36,7 +36,7 @@ test("a range of keys that was read before a cancellation hides that record too"
   records.keysAt = () => range;
   const visibleAfter = (offset: number) => {
     cancel(source, offset, undefined);
-    return withoutCancelled(records, source).keysAt(0, "cursor")?.offsets;
+    return withoutHidden(records, source).keysAt(0, "cursor")?.offsets;
   };
   assert.deepEqual(visibleAfter(1), [0, 2, 3, 4]);
   assert.deepEqual(visibleAfter(4), [0, 2, 3]);

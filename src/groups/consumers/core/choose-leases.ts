@@ -17,10 +17,13 @@ import { idOf, releaseIds, retryBlockedIds, takeId, takeIdInRun } from "./runnin
 import { scanFor } from "./scanner.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, Source } from "./state.ts";
-import { chargeRate, leasesAllowed, recordsAllowed } from "./throttle.ts";
+import { chargeRate, chargeTenant, leasesAllowed, recordsAllowed } from "./throttle.ts";
 import type { Throttle } from "./throttle.ts";
 import { tokenOf } from "./token.ts";
 import type { GrantValue, RetryPolicy } from "./values.ts";
+import { hasTurns } from "./tenants.ts";
+import { divertHead, nextInTurn, parkAtLimit } from "./turns.ts";
+import { isCancelling } from "./cancel.ts";
 
 /** The number of lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
@@ -68,8 +71,16 @@ export class Offer implements Budget {
   #sources: Source[] | undefined;
   #isPassReading = false;
   readonly #priorities: PriorityOrder | undefined;
+  readonly #tenantOf: (record: LeasedRecord) => number;
 
-  constructor(group: Group, recordsOf: (source: Source) => SourceRecords, hasPriorities = false) {
+  /** `tenantOf` returns the hash of a record's tenant, or 0. */
+  constructor(
+    group: Group,
+    recordsOf: (source: Source) => SourceRecords,
+    hasPriorities = false,
+    tenantOf: (record: LeasedRecord) => number = noTenant,
+  ) {
+    this.#tenantOf = hasTurns(group) ? tenantOf : noTenant;
     this.#group = group;
     this.#recordsOf = recordsOf;
     this.#priorities = hasPriorities ? new PriorityOrder(group, recordsOf, this) : undefined;
@@ -102,8 +113,8 @@ export class Offer implements Budget {
       const suspect = role === "probes" ? group.probes.first : undefined;
       const lane =
         priorities === undefined
-          ? (suspect ?? this.#nextLane())
-          : this.#mostUrgent(priorities, aheadRecords, suspect);
+          ? (suspect ?? this.#nextInTurn(poll))
+          : this.#mostUrgent(priorities, poll, aheadRecords, suspect);
       if (lane === undefined) break;
       this.steps -= limits.stepsPerLease;
       const head = this.#headOf(lane, poll);
@@ -117,7 +128,10 @@ export class Offer implements Budget {
       else priorities.passTurn(lane);
       const records = [head.record];
       bytes += head.bytes;
-      const runMax = Math.min(poll.runRecords, recordsMax - count);
+      chargeTenant(lane, poll);
+      // A result finishes all earlier records of its run, which would have no outcomes.
+      const runMax =
+        group.outcomesTopicId === 0 ? Math.min(poll.runRecords, recordsMax - count) : 1;
       if (
         lane !== suspect &&
         !lane.isHeld &&
@@ -168,15 +182,38 @@ export class Offer implements Budget {
   }
 
   /** Like `#nextLane`, in a topic with priorities. Returns `suspect` unless another lane is more urgent. */
-  #mostUrgent(priorities: PriorityOrder, aheadRecords: number, suspect?: Lane): Lane | undefined {
+  #mostUrgent(
+    priorities: PriorityOrder,
+    poll: Poll,
+    aheadRecords: number,
+    suspect?: Lane,
+  ): Lane | undefined {
     while (this.#mayContinue()) {
-      const step = priorities.step(aheadRecords, suspect) ?? suspect;
+      const step = priorities.step(poll, aheadRecords, suspect) ?? suspect;
       if (typeof step === "object") return step;
       if (step === "again") continue;
       this.isBusy ||= step === "reading";
       this.isExhausted = true;
       break;
     }
+    return undefined;
+  }
+
+  /** Like `#nextLane`, with the jobs of tenants. The partitions that have those take turns too. */
+  #nextInTurn(poll: Poll): Lane | undefined {
+    const sources = this.#group.sourcesWithTurns;
+    if (sources.size === 0) return this.#nextLane();
+    for (const source of sources) {
+      const step = nextInTurn(source, poll, this.#recordsOf, this, () => this.#nextLane());
+      if (step === "again") this.#group.wake();
+      if (typeof step === "string") this.isBusy = true;
+      if (typeof step !== "object") continue;
+      sources.delete(source);
+      sources.add(source);
+      this.isExhausted = false;
+      return step;
+    }
+    this.isExhausted = true;
     return undefined;
   }
 
@@ -333,11 +370,19 @@ export class Offer implements Budget {
       releaseIds(lane);
       return undefined;
     }
+    if (parkAtLimit(lane, poll)) return undefined;
+    if (isCancelling(lane.source, lane.from)) {
+      setAside(lane);
+      return undefined;
+    }
     const records = this.#recordsOf(lane.source);
     const mayRead = (group.pass.first ?? lane) === lane || lane.isSuspect;
     const found = records.recordAt(lane.from, mayRead ? "front" : "peek");
-    if (found?.kind === "record") return found;
-    if (found === undefined) {
+    if (found?.kind === "record") {
+      const tenant = lane.tenant === undefined ? this.#tenantOf(found.record) : 0;
+      if (tenant === 0) return found;
+      divertHead(lane, tenant);
+    } else if (found === undefined) {
       this.isBusy = true;
       // The record is not in memory yet. If it is suspected of crashing workers, leave its lane in `probes` instead of
       // moving it to `unread`, because a worker is being kept idle to run that record in isolation.
@@ -352,11 +397,14 @@ export class Offer implements Budget {
     } else if (found.kind === "unfit") {
       rejectHead(lane, found.reason, poll);
     } else {
-      unlink(lane);
-      releaseIds(lane);
-      group.context.timers.set(lane, group.context.nowMs + limits.unreadableRetryMs);
+      setAside(lane);
     }
     return undefined;
+  }
+
+  #joinsRun(lane: Lane, record: LeasedRecord): boolean {
+    const isPlain = this.#tenantOf(record) === 0 && !isCancelling(lane.source, record.offset);
+    return isPlain && takeIdInRun(lane, record);
   }
 
   /**
@@ -371,7 +419,7 @@ export class Offer implements Budget {
     for (const offset of lane.later.slice(0, recordsMax - 1)) {
       const found = offset < end ? records.recordAt(offset, "cursor") : undefined;
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
-      if (!takeIdInRun(lane, found.record)) break;
+      if (!this.#joinsRun(lane, found.record)) break;
       run.push(found.record);
       bytes += found.bytes;
     }
@@ -399,7 +447,7 @@ export class Offer implements Budget {
         continue;
       }
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
-      if (!takeIdInRun(lane, found.record)) break;
+      if (!this.#joinsRun(lane, found.record)) break;
       run.push(found.record);
       bytes += found.bytes;
       if (offset >= source.cursor) passed += 1;
@@ -411,6 +459,18 @@ export class Offer implements Budget {
     this.steps -= run.length;
     return bytes;
   }
+}
+
+function noTenant(): number {
+  return 0;
+}
+
+/** The lane is tried again later, unless it changes before. */
+function setAside(lane: Lane): void {
+  const { timers, nowMs } = lane.source.group.context;
+  unlink(lane);
+  releaseIds(lane);
+  timers.set(lane, nowMs + limits.unreadableRetryMs);
 }
 
 function passTurn(group: Group, lane: Lane): void {

@@ -29,6 +29,7 @@ const SOURCE: SourceValue = {
   skipped: 2,
   deadBelow: 250,
   lettersTopicId: 9,
+  replayedTo: 0,
 };
 const POLICY = { attempts: Infinity, delayMsMax: 400 };
 const GRANT = { worker: "w", requestId: "r", leaseMs: 30_000, isEndless: true, policy: POLICY };
@@ -253,7 +254,7 @@ test("the largest group, source, span and row are within their estimates", () =>
   const id = 2 ** 31;
   const group = { ...GROUP, id, topicId: id, forgottenAddedMs: most, forgottenIndex: most };
   const offsets = { cursor: most, skipped: most, deadBelow: most };
-  const source = { ...offsets, partition: 0xffff, lettersTopicId: id };
+  const source = { ...offsets, partition: 0xffff, lettersTopicId: id, replayedTo: 0 };
   const rows = someRows();
   const row = 2 ** 26;
   rows.decode(row, rows.encode(0));

@@ -5,13 +5,14 @@
  * ```text
  * record     version u8 · items
  * 1 group    id · name · topic · topic id · owner · order u8 · epoch · flags u8 · forgotten added ms · forgotten index
+ *            · topic id of the outcomes · finished · dead · cancelled · unreported
  * 2 deleted  id
- * 3 source   group id · partition · cursor · skipped · dead below · topic id of the letters · cleared u8
+ * 3 source   group id · partition · cursor · skipped · dead below · topic id of the letters · replayed to · cleared u8
  * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run] · [cancelled to] · [held]
  * 5 closed   key
  * 6 span     kind u8 · added u8 · from · length
  * 7 row      number · length u8 · the bytes of `table/rows.ts`, without trailing zeros
- * 8 states   group id · state u8 · time, or −1 if each row keeps its own · rows
+ * 8 states   group id · state u8 · time, or −1 if each row keeps its own · started ms · attempts · rows
  * 9 clusters count · cluster id…
  * 10 restart   discards all that was replayed, because a migration begins again
  * 11 migrated  the records of version 1 no longer count
@@ -32,8 +33,17 @@ import { concatBytes, FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { OffsetSet } from "./offset-set.ts";
-import { GROUP_ID, ROW_BYTES, ROW_STATES, Rows, STARTED_MS, TIME_MS } from "./table/rows.ts";
-import { SPAN_KINDS, shifted } from "./values.ts";
+import {
+  FAILURES,
+  type Field,
+  GROUP_ID,
+  ROW_BYTES,
+  ROW_STATES,
+  Rows,
+  STARTED_MS,
+  TIME_MS,
+} from "./table/rows.ts";
+import { SPAN_KINDS, shifted, TOTALS } from "./values.ts";
 import type {
   GrantValue,
   GroupValue,
@@ -44,6 +54,7 @@ import type {
   SpanChange,
   StoredSource,
   StoredState,
+  Totals,
 } from "./values.ts";
 
 export const STATE_VERSION = 2;
@@ -81,15 +92,15 @@ const OWN_TIME = -1;
 const WORD_ROWS = 32;
 
 /** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
-export const SOURCE_BYTES_MAX = 44;
+export const SOURCE_BYTES_MAX = 52;
 export const SPAN_BYTES_MAX = 19;
 export const DELETED_BYTES_MAX = 9;
 export const ROW_BYTES_MAX: number = 6 + ROW_BYTES;
-export const RESTATED_BYTES_MAX = 24;
+export const RESTATED_BYTES_MAX = 36;
 export const CLUSTER_BYTES_MAX = 24;
 
 export function groupBytesMax({ name, topic, owner }: GroupValue): number {
-  return 51 + name.length + topic.length + 3 * owner.length;
+  return 91 + name.length + topic.length + 3 * owner.length;
 }
 
 export function laneBytesMax({ lease, from, leasedTo, count }: LaneValue): number {
@@ -137,6 +148,8 @@ export class StateWriter {
     );
     fields.varint(group.forgottenAddedMs ?? 0);
     fields.varint(group.forgottenIndex ?? 0);
+    fields.varint(group.outcomesTopicId ?? 0);
+    for (const name of TOTALS) fields.varint(group.totals?.[name] ?? 0);
   }
 
   deleted(groupId: number): void {
@@ -154,6 +167,7 @@ export class StateWriter {
     fields.varint(source.skipped);
     fields.varint(source.deadBelow);
     fields.varint(source.lettersTopicId);
+    fields.varint(source.replayedTo);
     fields.u8(isCleared ? 1 : 0);
   }
 
@@ -219,15 +233,22 @@ export class StateWriter {
   states(rows: Rows, ascending: Iterable<number>, keepsTime = false): void {
     const sets = new Map<string, { readonly first: number; readonly words: number[] }>();
     let latest: { readonly first: number; readonly words: number[] } | undefined;
+    // A discarded job keeps its own attempts.
+    const attemptsIn = (row: number, field: Field): number =>
+      rows.stateOf(row) === "discarded" ? 0 : rows.get(row, field);
     const valuesOf = (row: number): number[] => [
       rows.get(row, GROUP_ID),
       ROW_STATES.indexOf(rows.stateOf(row)),
       keepsTime ? OWN_TIME : rows.get(row, TIME_MS),
+      attemptsIn(row, STARTED_MS),
+      attemptsIn(row, FAILURES),
     ];
     const isSame = (row: number, other: number): boolean =>
       rows.stateOf(row) === rows.stateOf(other) &&
       (keepsTime || rows.get(row, TIME_MS) === rows.get(other, TIME_MS)) &&
-      rows.get(row, GROUP_ID) === rows.get(other, GROUP_ID);
+      rows.get(row, GROUP_ID) === rows.get(other, GROUP_ID) &&
+      attemptsIn(row, STARTED_MS) === attemptsIn(other, STARTED_MS) &&
+      attemptsIn(row, FAILURES) === attemptsIn(other, FAILURES);
     for (const row of ascending) {
       if (latest === undefined || !isSame(row, latest.first)) {
         const key = valuesOf(row).join();
@@ -385,6 +406,8 @@ function readGroup(fields: FieldReader): GroupValue {
     ...Object.fromEntries(GROUP_FLAGS.map((name, at) => [name, (flags & (1 << at)) !== 0])),
     forgottenAddedMs: fields.varint(),
     forgottenIndex: fields.varint(),
+    outcomesTopicId: fields.varint(),
+    totals: Object.fromEntries(TOTALS.map((name) => [name, fields.varint()])) as Totals,
   };
 }
 
@@ -398,6 +421,7 @@ function replaySource({ groups }: StoredState, fields: FieldReader): StoredSourc
     skipped: fields.varint(),
     deadBelow: fields.varint(),
     lettersTopicId: fields.varint(),
+    replayedTo: fields.varint(),
   };
   const source = sources?.get(value.partition) ?? { value, lanes: new Map(), spans: {} };
   source.value = value;
@@ -438,8 +462,15 @@ function replayStates(rows: Rows, fields: FieldReader): void {
   const state = ROW_STATES[fields.varint()];
   if (state === undefined) throw fields.malformed("has an unknown state of a job");
   const timeMs = fields.varint();
+  const attempts = { startedMs: fields.varint(), count: fields.varint() };
   replayWords(rows, fields, (row) => {
-    rows.restate(row, groupId, state, timeMs === OWN_TIME ? rows.get(row, TIME_MS) : timeMs);
+    rows.restate(
+      row,
+      groupId,
+      state,
+      timeMs === OWN_TIME ? rows.get(row, TIME_MS) : timeMs,
+      attempts,
+    );
   });
 }
 

@@ -74,16 +74,16 @@ export function advance(
  */
 export function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
-  const { cursor, cancelled, group } = source;
+  const { cursor, hidden, group } = source;
   const gaps = range
     ? range.gapsBelow(offset) - range.gapsBelow(cursor)
-    : cancelled.sizeIn(cursor, offset);
+    : hidden.sizeIn(cursor, offset);
   group.context.changes.source(source);
   if (gaps < offset - cursor) {
     skipRange(source, offset - cursor - gaps, { from: cursor, to: offset });
   }
   // Compaction may have removed a job that has a row.
-  else if (source.rows.next(cursor) < offset) {
+  else if (source.rows.next(hidden.skip(cursor)) < offset) {
     source.suspects.add({ from: cursor, to: offset });
   }
   source.cursor = offset;

@@ -1,5 +1,5 @@
 /**
- * Runs the jobs that wait outside lanes: retrying, postponed and redriven ones. When such a *held* job is due, it gets
+ * Runs the jobs that wait outside lanes: retrying, postponed, redriven and diverted ones. When such a *held* job is due, it gets
  * a lane of its own, which ends with that attempt. Among a key's held jobs and its lane, the lowest place runs first.
  */
 import { dropLane, openLane } from "./lanes.ts";
@@ -7,9 +7,10 @@ import { List } from "./list.ts";
 import { makeReady } from "./ready.ts";
 import type { Group, Lane, Source } from "./state.ts";
 import { isFirstOfKey, schedule, unschedule } from "./table/indexes.ts";
-import { firstHeldOf, homeOf, offsetOf, sourceOf, turnKeyOf } from "./table/queries.ts";
+import { firstHeldOf, homeOf, offsetOf, placeOf, sourceOf, turnKeyOf } from "./table/queries.ts";
 import * as field from "./table/rows.ts";
 import { NO_ROW } from "./table/rows.ts";
+import { release, tenantOf } from "./tenants.ts";
 
 /** Due jobs get their lanes together, so that their records can be read in offset order. */
 const OPENED_LANES_MAX = 256;
@@ -21,18 +22,23 @@ export function wakeDueJobs(group: Group, countMax: number): number {
   for (const heap of [group.retryingRows, group.postponedRows]) {
     for (; count < countMax && heap.firstAtMs <= context.wallMs; count++) {
       const row = heap.first;
-      heap.delete(row);
+      unschedule(group, row);
       schedule(group, row);
     }
     group.wakeAt(context.endOfWait(heap.firstAtMs - context.wallMs));
   }
+  const throttled = group.throttledTenants;
+  for (let tenant; count < countMax && (tenant = throttled.takeDue(context.elapsedMs)); count++) {
+    release(group, tenant);
+  }
+  group.wakeAt(context.endOfWait(throttled.firstAtMs - context.elapsedMs));
   return count;
 }
 
 /** Makes the partition's earliest due jobs ready. Returns how many. */
 export function openDueJobs({ due, group }: Source, countMax: number = OPENED_LANES_MAX): number {
   let count = 0;
-  for (; count < countMax && due.size > 0 && hasCapacity(group); count++) {
+  for (; count < countMax && due.size > 0 && hasCapacityForHeld(group); count++) {
     const lane = openFor(group, due.first);
     makeReady(lane);
     // A poll decides about probes before it looks for lanes.
@@ -43,7 +49,7 @@ export function openDueJobs({ due, group }: Source, countMax: number = OPENED_LA
 
 /** The place of the partition's next redriven job, or Infinity. */
 export function nextRedrivenPlace({ redriven, group }: Source): number {
-  if (redriven.size === 0 || !hasCapacity(group)) return Infinity;
+  if (redriven.size === 0 || !hasCapacityForHeld(group)) return Infinity;
   return group.rows.get(redriven.first, field.PLACE);
 }
 
@@ -53,7 +59,7 @@ export function openRedriven({ redriven, group }: Source): Lane {
 }
 
 /** These lanes have a limit of their own, because the other lanes may all be waiting for them. */
-function hasCapacity({ heldLaneCount, context }: Group): boolean {
+export function hasCapacityForHeld({ heldLaneCount, context }: Group): boolean {
   return heldLaneCount < context.limits.groupLanesMax;
 }
 
@@ -78,7 +84,8 @@ export function openFor(group: Group, row: number): Lane {
 export function attach(lane: Lane, row: number): void {
   const { group } = lane.source;
   lane.row = row;
-  holdKey(lane, homeOf(group, row), turnKeyOf(group, row), group.rows.get(row, field.PLACE));
+  if (group.rows.has(row, field.IS_DIVERTED)) lane.tenant = tenantOf(group, row);
+  holdKey(lane, homeOf(group, row), turnKeyOf(group, row), placeOf(group.rows, row));
 }
 
 /** Makes an open lane take turns with the jobs of a key. */
@@ -99,7 +106,7 @@ export function close(lane: Lane): void {
 /** The lane's records from this offset on must wait for a held job of their key. */
 export function placeOfNextHeld({ source, key }: Lane): number {
   const row = key < 0 ? NO_ROW : firstHeldOf(source, key);
-  return row === NO_ROW ? Infinity : source.group.rows.get(row, field.PLACE);
+  return row === NO_ROW ? Infinity : placeOf(source.group.rows, row);
 }
 
 /**

@@ -1,14 +1,14 @@
 /** The states that clients see for unfinished jobs. See `docs/internals/jobs.md`. */
-import { knownBelow } from "./lanes.ts";
+import { knownAt, knownBelow } from "./lanes.ts";
 import type { Group, Lane, Source } from "./state.ts";
-import { laneOfRow } from "./table/queries.ts";
-import { EXPIRIES, NO_ROW } from "./table/rows.ts";
+import { laneOfRow, rowOfHead } from "./table/queries.ts";
+import { EXPIRIES, NO_ROW, TENANT, TIME_MS } from "./table/rows.ts";
 
 export type UnfinishedState = "waiting" | "delayed" | "active" | "retrying";
 
 /** What only the driver knows about a group. */
 export interface JobFacts {
-  /** The number of records in [`from`, `to`) that are stored and not cancelled. It needs no read. */
+  /** The number of records in [`from`, `to`) that are stored and not hidden. It needs no read. */
   countRecords(source: Source, from: number, to: number): number;
   /** The lane's records below this offset have been handled, and their results wait for room. */
   handledTo(lane: Lane): number;
@@ -41,6 +41,32 @@ export function waitingFrom(lane: Lane, facts: JobFacts): number {
   return Math.max(lane.from + 1, lane.lease?.to ?? 0, facts.handledTo(lane));
 }
 
+/** The lowest offset that may have a waiting job outside a row, and since when the oldest held one has been waiting. */
+export function firstWaiting(
+  source: Source,
+  facts: JobFacts,
+  lowest: number,
+): { offset: number; heldSinceMs: number } {
+  const { group, partition, lanes, hidden, cursor } = source;
+  const { rows, tenants } = group;
+  let offset = hidden.skip(Math.max(cursor, lowest));
+  const held = [source.redriven.first, source.due.first];
+  for (const { turns } of tenants.values()) held.push(turns[partition]?.waiting.first ?? NO_ROW);
+  for (const lane of lanes.values()) {
+    const from = waitingFrom(lane, facts);
+    const at = knownBelow(lane, from);
+    if (at >= lane.count) continue;
+    if (lane.isHeld) held.push(lane.row);
+    else offset = Math.min(offset, at < lane.known ? knownAt(lane, at) : from);
+  }
+  const sinceOf = (row: number): number =>
+    row === NO_ROW || rows.stateOf(row) === "retrying" ? Infinity : rows.get(row, TIME_MS);
+  return {
+    offset,
+    heldSinceMs: held.reduce((least, row) => Math.min(least, sinceOf(row)), Infinity),
+  };
+}
+
 /** Counts the group's unfinished jobs below the partitions' ends. The cost depends only on the number of lanes. */
 export function countJobs(
   group: Group,
@@ -49,7 +75,7 @@ export function countJobs(
 ): Record<UnfinishedState, number> {
   const { heldCounts, postponedRows, rows } = group;
   const counts = {
-    waiting: heldCounts.redriven + heldCounts.postponed - postponedRows.size,
+    waiting: heldCounts.waiting + heldCounts.redriven + heldCounts.postponed - postponedRows.size,
     delayed: postponedRows.size,
     active: 0,
     retrying: heldCounts.retrying,
@@ -70,6 +96,33 @@ export function countJobs(
     }
     if (source !== group.dead) {
       counts.waiting += facts.countRecords(source, source.cursor, endOf(source));
+    }
+  }
+  return counts;
+}
+
+/** Like `countJobs`, for the jobs of one tenant. `owner` has the topic's ids, and so the rows of its delayed jobs. */
+export function countJobsOfTenant(
+  group: Group | undefined,
+  owner: Group | undefined,
+  tenant: number,
+): Record<UnfinishedState | "dead", number> {
+  const {
+    all = 0,
+    delayed = 0,
+    retrying = 0,
+  } = (group ?? owner)?.tenants.get(tenant)?.counts ?? {};
+  const dead = group?.deadByTenant.get(tenant) ?? 0;
+  const counts = { waiting: all - delayed - retrying, delayed, active: 0, retrying, dead };
+  for (const {
+    lanes,
+    group: { rows },
+  } of group?.sources ?? []) {
+    for (const lane of lanes.values()) {
+      const row = lane.hasHead ? rowOfHead(lane) : NO_ROW;
+      if (row === NO_ROW || rows.get(row, TENANT) !== tenant) continue;
+      counts[rows.stateOf(row) === "retrying" ? "retrying" : "waiting"] -= 1;
+      counts[headStateOf(lane)] += 1;
     }
   }
   return counts;

@@ -17,7 +17,7 @@ import { addSpan } from "./spans.ts";
 import { schedule } from "./table/indexes.ts";
 import { copyOf } from "./table/queries.ts";
 import { NO_ROW } from "./table/rows.ts";
-import { end, type EndedState, endQueued, hold } from "./table/transitions.ts";
+import { end, type EndedState, endQueued, hold, rowFor } from "./table/transitions.ts";
 
 /** The key of the lane to which a record belongs. */
 export function laneKeyOf({ order }: Group, offset: number, hash: number): number {
@@ -34,7 +34,7 @@ export function hasFinished(
   { from, to }: { readonly from: number; readonly to: number },
   hash: number,
 ): boolean {
-  if (source !== undefined && source.cancelled.skip(from) >= to) return true;
+  if (source !== undefined && source.hidden.skip(from) >= to) return true;
   if (source === undefined || source.cursor < to) return false;
   const key = laneKeyOf(source.group, from, hash);
   const own = source.lanes.get(key);
@@ -51,8 +51,8 @@ export function lowestOf(source: Source): number {
 }
 
 /** Like `lowestOf` for a partition, but without the held jobs. */
-export function lowestInLanes({ cursor, lanes, cancelled }: Source): number {
-  let lowest = cancelled.skip(cursor);
+export function lowestInLanes({ cursor, lanes, hidden }: Source): number {
+  let lowest = hidden.skip(cursor);
   for (const { count, from, storedFrom = from, isHeld } of lanes.values()) {
     if (count > 0 && !isHeld) lowest = Math.min(lowest, storedFrom);
   }
@@ -169,8 +169,13 @@ export function keepOffset(lane: Lane, offset: number): void {
 
 /** The lane's first record leaves it, and waits in its row until `atMs`. Call `requeue` afterwards. */
 export function holdHead(lane: Lane, state: "retrying" | "postponed", atMs: number): void {
-  const { source, from } = lane;
   hold(lane, state, atMs);
+  leaveLane(lane);
+}
+
+/** Like `holdHead`, for a row that is already held. */
+export function leaveLane(lane: Lane): void {
+  const { source, from } = lane;
   // The late result of an expired run would otherwise finish the later records before this one.
   lane.endedSerial = source.group.context.serial - 1;
   source.copiedBelow = Math.min(source.copiedBelow, from);
@@ -188,6 +193,8 @@ export function finish(
   to: number,
   outcome: "done" | "dead" | "skipped" | "cancelled" | "held",
 ): void {
+  const { totals } = lane.source.group;
+  const cancelledBefore = totals.cancelled;
   if (outcome !== "dead" && outcome !== "held") endRows(lane, to, ENDED_STATES[outcome]);
   const isSpan = lane.source.group.order === "partition" && !lane.isHeld;
   const { source, from } = lane;
@@ -216,6 +223,8 @@ export function finish(
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
   if (outcome === "cancelled" || outcome === "held") return;
+  if (outcome === "done")
+    group.countEnded("finished", Math.max(0, count - (totals.cancelled - cancelledBefore)));
   if (outcome === "dead") source.deadBelow = Math.max(source.deadBelow, to);
   if (outcome !== "skipped") {
     context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
@@ -228,14 +237,19 @@ export function finish(
 
 function endRows(lane: Lane, to: number, state: EndedState): void {
   const { source, from, row } = lane;
+  const { group } = source;
   lane.row = NO_ROW;
-  if (row !== NO_ROW) end(source.group, row, state);
-  if (lane.isHeld || source.rows.size === 0) return;
-  if (source.group.order === "partition") {
-    endQueued(source, from, to, state);
-  } else {
-    for (const at of [from, ...(lane.laterBelow(to) ?? [])]) endQueued(source, at, at + 1, state);
+  if (row !== NO_ROW) end(group, row, state, lane.attempts);
+  // A queue reports the times of every job.
+  const needsRows = group.isQueue && state === "finished";
+  if (lane.isHeld || (source.rows.size === 0 && !needsRows)) return;
+  let { attempts } = lane;
+  for (const at of [from, ...(lane.laterBelow(to) ?? [])]) {
+    if (needsRows && !source.forgotten.has(at)) rowFor(lane, at);
+    endQueued(source, at, at + 1, state, attempts);
+    attempts = { startedMs: at + 1 < lane.leasedTo ? lane.sinceMs : 0, count: 1 };
   }
+  if (group.order === "partition") endQueued(source, from + 1, to, state, attempts);
 }
 
 /** Removes the lane's cached offsets below `to`, and returns how many were removed. */

@@ -8,6 +8,7 @@ import { unpark } from "./ready.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, LaneLease, Source } from "./state.ts";
 import type { GrantValue } from "./values.ts";
+import { release } from "./tenants.ts";
 
 /**
  * Identifies the process of a worker. Workers whose names are equal up to the last "#" share a process, even across
@@ -38,6 +39,7 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
   if (lane.isHeld && lane.turnKey >= 0) (lane.home.runningHeldKeys ??= new Set()).add(lane.turnKey);
   grant.lanes.add(lane);
   group.leaseCount += 1;
+  if (lane.tenant !== undefined) lane.tenant.leaseCount += 1;
   lane.runsSinceMs = group.context.nowMs;
   extendLease(lane, lease);
   if (grant.worker === "") return;
@@ -75,6 +77,10 @@ export function endLease(lane: Lane): void {
   lane.lease = undefined;
   clearProgress(lane, Infinity);
   group.leaseCount -= 1;
+  if (lane.tenant !== undefined) {
+    lane.tenant.leaseCount -= 1;
+    release(group, lane.tenant);
+  }
   grant.lanes.delete(lane);
   if (grant.lanes.size === 0) group.grants.delete(requestKey(grant));
   group.slow.delete(lane);

@@ -8,7 +8,7 @@ import { rangeOf } from "./ranges.ts";
 import type { Budget } from "./records.ts";
 import type { Group, Lane, Source } from "./state.ts";
 import { copyOf, laneOfRow, offsetOf, sourceOf } from "./table/queries.ts";
-import { HAS_NAME, isHeld, KEY_HASH } from "./table/rows.ts";
+import { HAS_NAME, IS_CANCELLING, isHeld, KEY_HASH } from "./table/rows.ts";
 import { anonymize, end, evict, storeError } from "./table/transitions.ts";
 
 /** What the log says about a source's records. */
@@ -26,8 +26,9 @@ function isActive(lane: Lane | undefined, offset: number): boolean {
   return offset < (lane.lease?.to ?? 0);
 }
 
-/** Like `isActive`, for a queued or held row. */
+/** Like `isActive`, for an unfinished row. */
 export function isRunning(group: Group, row: number): boolean {
+  if (group.rows.stateOf(row) === "delayed") return false;
   const offset = offsetOf(group, row);
   if (isHeld(group.rows.stateOf(row))) return isActive(laneOfRow(group, row), offset);
   const key = laneKeyOf(group, offset, group.rows.get(row, KEY_HASH));
@@ -95,6 +96,9 @@ function check(source: Source, offset: number, removals: Removals): boolean {
     countSkipped(sourceOf(group, row), 1, offsetOf(group, row));
     end(group, row, "deleted");
   }
-  if (isErased && source !== group.dead) evict(group, row);
+  if (!isErased || source === group.dead) return true;
+  // Without its row, a cancelled job would finish.
+  if (!rows.has(row, IS_CANCELLING)) evict(group, row);
+  else if (rows.has(row, HAS_NAME)) anonymize(group, row);
   return true;
 }

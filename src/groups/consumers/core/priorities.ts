@@ -12,12 +12,8 @@ import { byPosition, isRetry } from "./ready.ts";
 import type { Budget, Purpose, SourceRecords } from "./records.ts";
 import { scanFor } from "./scanner.ts";
 import type { Group, Lane, Source } from "./state.ts";
-
-/**
- * The result of looking for a lane: `again` after some progress, `reading` if the answer depends on a read, and
- * undefined if there is no lane.
- */
-type Step = Lane | "again" | "reading" | undefined;
+import type { Throttle } from "./throttle.ts";
+import { nextInTurn, type Step } from "./turns.ts";
 
 /** One source's part of the group's lists with the same names. */
 class Queue {
@@ -81,13 +77,18 @@ export class PriorityOrder {
    * Takes one step towards the most urgent lane. A cursor reads `aheadRecords` beyond a new lane, so that lanes can
    * collect runs. With `rival`, only lanes that are more urgent than that lane count.
    */
-  step(aheadRecords: number, rival?: Lane): Step {
+  step(poll: Throttle, aheadRecords: number, rival?: Lane): Step {
     this.#collect();
 
     const end = rival && this.#levelOf(rival);
     for (const level of this.#levels) {
       if (level === end) break;
-      const step = this.#stepIn(level, aheadRecords);
+      const step =
+        level.source.turns === undefined
+          ? this.#stepIn(level, aheadRecords)
+          : nextInTurn(level.source, poll, this.#recordsOf, this.#budget, () =>
+              this.#stepIn(level, aheadRecords),
+            );
       if (step !== undefined) return step;
     }
     return undefined;

@@ -4,9 +4,8 @@ import { NO_ROW } from "./table/rows.ts";
 
 /** Whether the lane's first record runs again after a failure, an expired lease or a postponement. */
 export function isRetry({ failures, expiries, row, source }: Lane): boolean {
-  return (
-    failures + expiries > 0 || (row !== NO_ROW && source.group.rows.stateOf(row) !== "redriven")
-  );
+  const state = row === NO_ROW ? undefined : source.group.rows.stateOf(row);
+  return failures + expiries > 0 || state === "retrying" || state === "postponed";
 }
 
 export function makeReady(lane: Lane): void {

@@ -140,11 +140,16 @@ export function reviveWanted(
  * forgotten that job. Otherwise a reset has replayed the job since, or the letter is foreign, and it runs on its own.
  */
 function rowForLetter(group: Group, claims: LetterClaims): number {
-  const { position, keyHash, naming } = claims;
+  const { position, keyHash, naming, tenant } = claims;
   const source = group.partitions[claims.partition];
   const isOwn = source !== undefined && isForgotten(source, position, keyHash);
   const partition = source?.partition ?? 0;
-  const row = transitions.adopt(group, { partition, position: isOwn ? position : -1, keyHash });
+  const row = transitions.adopt(group, {
+    partition,
+    position: isOwn ? position : -1,
+    keyHash,
+    tenant,
+  });
   if (isOwn && naming !== undefined && group.ownsIds) {
     transitions.nameFromLetter(group, row, naming, claims);
   }

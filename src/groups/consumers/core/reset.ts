@@ -10,7 +10,15 @@ import { addSpan, removeSpan } from "./spans.ts";
 import type { Group, Source } from "./state.ts";
 import { byPlace, indexState } from "./table/indexes.ts";
 import { copyOf, homeOf, offsetOf, positionOf } from "./table/queries.ts";
-import { GROUP_ID, HAS_LETTER, HAS_NAME, isHeld, isUnfinished, KEY_HASH } from "./table/rows.ts";
+import {
+  GROUP_ID,
+  HAS_LETTER,
+  HAS_NAME,
+  IS_CANCELLING,
+  isHeld,
+  isUnfinished,
+  KEY_HASH,
+} from "./table/rows.ts";
 import type { RowState } from "./table/rows.ts";
 import {
   anonymize,
@@ -20,9 +28,11 @@ import {
   free,
   keepOutcome,
   replay,
+  requestCancel,
   split,
   transfer,
 } from "./table/transitions.ts";
+import { divertQueued } from "./turns.ts";
 
 /** A change of owner is one entry, which stores each split row whole. Further held jobs lose their ids. */
 export const SPLIT_ROWS_MAX = 32_768;
@@ -67,6 +77,7 @@ export function reset(
   group.order = order;
   held.sort((row, other) => byPlace(group.rows, row, other));
   for (const row of held) indexState(group, row, 1);
+  divertQueued(group);
   group.epoch = epoch;
   group.context.changes.group(group);
 }
@@ -82,6 +93,9 @@ function move(source: Source, cursor: number, kind: "start" | "chosen" | "restar
   });
   removeSpan(source, "forgotten", later);
   if (kind !== "restart") removeSpan(source, "cancelled", later);
+  const reached = Math.max(source.replayedTo, source.cursor, source.diverted.end);
+  source.replayedTo = reached > cursor ? reached : 0;
+  removeSpan(source, "diverted", later);
   dropLanes(source);
   source.cursor = cursor;
   source.copiedBelow = 0;
@@ -131,6 +145,11 @@ export function clearRows(group: Group): void {
 export function transferIds(from: Group, to: Group): void {
   const { rows, context } = from;
   let splitsLeft = SPLIT_ROWS_MAX;
+  // The jobs that were replaced before the topic had a group must not run in its first one.
+  for (const { partition, cancelled } of from.isStandby ? from.partitions : []) {
+    const source = to.partitions[partition] as Source;
+    for (const range of cancelled.within(source.cursor)) addSpan(source, "cancelled", range);
+  }
   for (const row of rowsOf(from)) {
     if (!rows.has(row, HAS_NAME)) continue;
     const state = stateIn(to, row);
@@ -141,14 +160,19 @@ export function transferIds(from: Group, to: Group): void {
     if (isTaken && splitsLeft-- > 0) copyName(row, to, own);
     // A group that stays needs the rows of its held jobs, and should keep those of its dead ones.
     const isDead = rows.stateOf(row) === "dead";
-    if (!from.isDeleted && (isHeld(rows.stateOf(row)) || (isDead && splitsLeft > 0))) {
+    const isNeeded =
+      isHeld(rows.stateOf(row)) ||
+      (position >= 0 && !from.isStandby && rows.has(row, IS_CANCELLING));
+    if (!from.isDeleted && (isNeeded || (isDead && splitsLeft > 0))) {
       if (state === undefined || isTaken || splitsLeft-- <= 0) anonymize(from, row);
       else split(from, row, to, state);
       continue;
     }
     if (!from.isDeleted) keepOutcome(from, row);
+    const staysCancelling = rows.has(row, IS_CANCELLING) && (from.isStandby || position < 0);
     if (state === undefined || isTaken) free(from, row);
     else transfer(from, row, to, state);
+    if (staysCancelling && isUnfinished(rows.stateOf(row))) requestCancel(to, row);
   }
   to.forgottenAddedMs = from.forgottenAddedMs;
   to.forgottenIndex = from.forgottenIndex;

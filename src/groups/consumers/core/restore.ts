@@ -2,14 +2,14 @@
 import { assert } from "#base";
 import { shiftDueTime } from "./codec.ts";
 import { attach, holdKey } from "./held-jobs.ts";
-import { keepOffset, openLane, requeue } from "./lanes.ts";
+import { keepOffset, lowestInLanes, openLane, requeue } from "./lanes.ts";
 import { beginLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
-import { kindsOf, spanCountOf } from "./spans.ts";
+import { divertInMemory, hideSpans, kindsOf, spanCountOf } from "./spans.ts";
 import type { Context, Group, Lane, Source } from "./state.ts";
 import { byPlace, indexAll, unschedule } from "./table/indexes.ts";
 import { turnKeyOf } from "./table/queries.ts";
-import { GROUP_ID, isHeld, TIME_MS } from "./table/rows.ts";
+import { GROUP_ID, IS_DIVERTED, isHeld, TIME_MS } from "./table/rows.ts";
 import { shifted } from "./values.ts";
 import type { LaneValue, StoredSource, StoredState } from "./values.ts";
 
@@ -22,7 +22,7 @@ export function* restoreGroups(
   const sources = [...stored].flatMap(([id, each]) => {
     const group = context.groups.get(id) as Group;
     // Start without rate limit credit, because the previous leader may have just spent it all.
-    group.rateUsedUntilMs = context.elapsedMs;
+    group.rateUsedUntilMs = group.tenantRatesFromMs = context.elapsedMs;
     return [...each.sources].map(([at, source]) => [group.sourceAt(at) as Source, source] as const);
   });
   yield* restoreRows(context, shiftMs);
@@ -34,7 +34,23 @@ export function* restoreGroups(
       restoreLane(source, lane, shiftMs);
       if (++count % limits.restoredLanesPerTurn === 0) yield;
     }
+    if (source.group.isQueue && source !== source.group.dead) restoreDiverted(source);
   }
+}
+
+/** Rows imply the spans of diverted jobs. */
+function restoreDiverted(source: Source): void {
+  let range = { from: 0, to: 0 };
+  source.rows.visit(Math.min(source.cursor, lowestInLanes(source)), (offset, row) => {
+    if (!source.group.rows.has(row, IS_DIVERTED)) return true;
+    if (offset > range.to) {
+      divertInMemory(source, range);
+      range = { from: offset, to: offset };
+    }
+    range.to += 1;
+    return true;
+  });
+  divertInMemory(source, range);
 }
 
 function restoreSource(source: Source, { value, spans }: StoredSource): void {
@@ -46,6 +62,7 @@ function restoreSource(source: Source, { value, spans }: StoredSource): void {
     if (kind === "settled" || kind === "wanted") group[kind] = set;
     else source[kind] = set;
   }
+  hideSpans(source, { from: 0, to: Infinity });
   group.context.spans.add(group.owner, spanCountOf(source));
   if (group.wanted.rangeCount > 0) group.wake();
 }

@@ -12,6 +12,8 @@ import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
 import type { RetryPolicy } from "./values.ts";
 import { fail } from "./table/transitions.ts";
+import { isCancelling } from "./cancel.ts";
+import type { JobError } from "./table/table.ts";
 
 export interface Verdict {
   /**
@@ -20,12 +22,13 @@ export interface Verdict {
    */
   readonly isFirstDone: boolean;
   /** The reason for rejecting the result, which tells the worker to stop using the lease. Undefined if accepted. */
-  readonly rejection: "unknown" | "outside" | "ended" | "outputs" | undefined;
+  readonly rejection: "unknown" | "outside" | "ended" | "cancelled" | "outputs" | undefined;
 }
 
 const ACCEPTED: Verdict = { isFirstDone: false, rejection: undefined };
 const FINISHED: Verdict = { isFirstDone: true, rejection: undefined };
 const ENDED: Verdict = { isFirstDone: false, rejection: "ended" };
+const CANCELLED: Verdict = { isFirstDone: false, rejection: "cancelled" };
 const BAD_OUTPUTS: Verdict = { isFirstDone: false, rejection: "outputs" };
 
 const DEFAULT_POLICY: RetryPolicy = {
@@ -52,9 +55,12 @@ export function applyResult(
   }
   const lane = token.source.lanes.get(token.key);
   const lease = lane?.lease;
-  if (lane === undefined || lease?.serial !== token.serial || lease.to !== token.to) {
-    return applyLate(lane, token, result, outputsError !== undefined);
+  const isCurrent = lane !== undefined && lease?.serial === token.serial && lease.to === token.to;
+  if (isCancelling(token.source, offset)) {
+    if (isCurrent) stopCancelled(lane, lease, result);
+    return CANCELLED;
   }
+  if (!isCurrent) return applyLate(lane, token, result, outputsError !== undefined);
   // The record may already be finished: a worker whose earlier lease expired can still report it as done.
   const isUnfinished = offset >= lane.from;
   if (isUnfinished && outcome === "done" && outputsError === undefined) {
@@ -82,6 +88,18 @@ export function applyResult(
     if (outcome === "done") return BAD_OUTPUTS;
   }
   return ACCEPTED;
+}
+
+/** A cancelled job keeps its lease until its handler returns, but cannot renew it. */
+function stopCancelled(lane: Lane, lease: LaneLease, { offset, outcome }: WorkResult): void {
+  if (offset > lane.from) finish(lane, offset, "done");
+  if (outcome === "extend") return;
+  // This counts the attempt, but no failure.
+  lane.expiries += 1;
+  endLease(lane);
+  lane.endedSerial = lease.serial;
+  lane.source.group.context.changes.lane(lane);
+  requeue(lane);
 }
 
 /**
@@ -171,6 +189,7 @@ function applyLate(
   // lease's remaining records. A `done` result for the last record can be accepted instead, because no records remain.
   const isLast = isDone && offset + 1 === token.to;
   if (lane === undefined || offset < lane.from) {
+    if (token.source.cancelled.has(offset)) return CANCELLED;
     return isLast && token.source.held.get(offset) === undefined ? ACCEPTED : ENDED;
   }
   // Reject the result if the lease was ended explicitly, for example because a record failed. A result also finishes
@@ -192,7 +211,12 @@ function applyLate(
 
 function giveBack(
   lane: Lane,
-  { outcome, delayMs, error = "" }: Pick<WorkResult, "outcome" | "delayMs" | "error">,
+  {
+    outcome,
+    delayMs,
+    error = "",
+    errorMessage,
+  }: Pick<WorkResult, "outcome" | "delayMs" | "error" | "errorMessage">,
   policy: RetryPolicy,
   outputsError: string | undefined,
 ): void {
@@ -208,7 +232,7 @@ function giveBack(
     return;
   }
   lane.failures += 1;
-  fail(lane, shortened(outputsError ?? error));
+  fail(lane, outputsError === undefined ? errorOf(error, errorMessage) : errorOf(outputsError));
   changes.reportOf(group).failed += 1;
   if (outcome === "reject" || lane.failures >= policy.attempts) lane.isDoomed = true;
   else holdHead(lane, "retrying", wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy)));
@@ -222,7 +246,9 @@ export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: Lan
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   endLease(lane);
-  if (lane.from < to && abandonedUntilMs !== undefined) {
+  if (isCancelling(lane.source, lane.from)) {
+    lane.expiries += 1;
+  } else if (lane.from < to && abandonedUntilMs !== undefined) {
     giveBack(lane, { outcome: "release", delayMs: 0 }, DEFAULT_POLICY, undefined);
   } else if (lane.from < to) {
     changes.reportOf(group).expired += 1;
@@ -232,7 +258,7 @@ export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: Lan
     if (isProbe && lane.expiredProbes >= limits.expiredProbesMax) {
       fail(
         lane,
-        `the lease expired ${lane.expiries} times: the handler blocks or ends its process`,
+        errorOf(`the lease expired ${lane.expiries} times: the handler blocks or ends its process`),
       );
       if (!grant.isEndless) {
         lane.isDoomed = true;
@@ -253,7 +279,7 @@ export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): voi
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   lane.failures += 1;
-  fail(lane, shortened(reason));
+  fail(lane, errorOf(reason));
   lane.sinceMs ||= wallMs;
   if (policy.attempts === Infinity) {
     holdHead(lane, "retrying", wallMs + baseLimits.backoffMsMax);
@@ -271,7 +297,7 @@ export function doom(lane: Lane, reason: string): void {
   endLease(lane);
   lane.endedSerial = context.serial - 1;
   lane.isDoomed = true;
-  fail(lane, shortened(reason));
+  fail(lane, errorOf(reason));
   context.changes.lane(lane);
   requeue(lane);
 }
@@ -291,6 +317,11 @@ function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number
   const chance = hashNumbers([group.epoch, ...drawnFor, failures]) / 2 ** 53;
   const delayMs = Math.round(shortestMs + chance * (longestMs - shortestMs));
   return Math.min(delayMs, baseLimits.laneDelayMsMax);
+}
+
+export function errorOf(whole: string, message?: string): JobError {
+  const text = shortened(whole);
+  return { text, message: message === undefined ? text : shortened(message) };
 }
 
 const encoder = new TextEncoder();

@@ -1,13 +1,17 @@
 /**
- * Enforces group-wide rate and concurrency limits. Each poll carries the limits, so they are not stored. A new leader
+ * Enforces the rate and concurrency limits of a group and of its tenants. Each poll carries the limits, so they are not stored. A new leader
  * derives the current concurrency from the stored leases, and starts with no rate limit credit.
  */
 import type { WorkRequest, WorkSettings } from "#base";
 import * as limits from "./limits.ts";
-import type { Group } from "./state.ts";
+import type { Group, Lane } from "./state.ts";
+import type { Tenant } from "./tenants.ts";
 
 export type Throttle = Pick<WorkRequest, "maxLeases" | "maxRecords"> &
-  Pick<WorkSettings, "ratePerSecond" | "groupConcurrency">;
+  Pick<
+    WorkSettings,
+    "ratePerSecond" | "groupConcurrency" | "tenantConcurrency" | "tenantRatePerSecond"
+  >;
 
 /**
  * Returns the number of leases that the concurrency limit allows for this poll. A blocked poll needs no timer, because
@@ -28,7 +32,7 @@ export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Thro
   if (ratePerSecond === undefined) return maxRecords ?? Infinity;
   const { elapsedMs } = group.context;
   const recordMs = 1_000 / ratePerSecond;
-  const sinceMs = creditSinceMs(group, recordMs) - limits.rateRoundingMs;
+  const sinceMs = creditSinceMs(group, group, recordMs) - limits.rateRoundingMs;
   const credit = Math.floor((elapsedMs - sinceMs) / recordMs);
   const least = Math.min(maxRecords ?? 1, Math.ceil(limits.rateBatchMs / recordMs));
   if (credit >= least) return Math.min(credit, maxRecords ?? Infinity);
@@ -40,14 +44,36 @@ export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Thro
 export function chargeRate(group: Group, { ratePerSecond }: Throttle, records: number): void {
   if (ratePerSecond === undefined || records === 0) return;
   const recordMs = 1_000 / ratePerSecond;
-  group.rateUsedUntilMs = creditSinceMs(group, recordMs) + records * recordMs;
+  group.rateUsedUntilMs = creditSinceMs(group, group, recordMs) + records * recordMs;
+}
+
+/** Whether the poll may get no job of the tenant. The end of a lease or a timer then releases it. */
+export function isAtLimit(group: Group, tenant: Tenant, poll: Throttle): boolean {
+  const { tenantConcurrency = Infinity, tenantRatePerSecond } = poll;
+  if (tenant.leaseCount >= tenantConcurrency) return true;
+  if (tenantRatePerSecond === undefined) return false;
+  const { context } = group;
+  const allowsAtMs = tenant.rateUsedUntilMs + 1_000 / tenantRatePerSecond - limits.rateRoundingMs;
+  if (allowsAtMs <= context.elapsedMs) return false;
+  group.throttledTenants.set(tenant, allowsAtMs);
+  group.wakeAt(context.endOfWait(allowsAtMs - context.elapsedMs));
+  return true;
+}
+
+export function chargeTenant({ tenant, source }: Lane, { tenantRatePerSecond }: Throttle): void {
+  if (tenant === undefined || tenantRatePerSecond === undefined) return;
+  const recordMs = 1_000 / tenantRatePerSecond;
+  tenant.rateUsedUntilMs = creditSinceMs(source.group, tenant, recordMs) + recordMs;
+  tenant.restedAtMs = tenant.rateUsedUntilMs + limits.rateBurstMs + recordMs;
 }
 
 /** Gives the group the full credit of a new one. */
 export function resetRate(group: Group): void {
-  group.rateUsedUntilMs = group.rateAllowsAtMs = -Infinity;
+  group.rateUsedUntilMs = group.rateAllowsAtMs = group.tenantRatesFromMs = -Infinity;
+  for (const tenant of group.tenants.values()) tenant.rateUsedUntilMs = -Infinity;
+  group.throttledTenants.clear();
 }
 
-function creditSinceMs({ rateUsedUntilMs, context }: Group, recordMs: number): number {
-  return Math.max(rateUsedUntilMs, context.elapsedMs - limits.rateBurstMs - recordMs);
+function creditSinceMs({ context }: Group, user: Group | Tenant, recordMs: number): number {
+  return Math.max(user.rateUsedUntilMs, context.elapsedMs - limits.rateBurstMs - recordMs);
 }

@@ -28,13 +28,20 @@ export interface GroupValue {
   readonly forgottenAddedMs?: number;
   /** No delayed job that has lost its row was released after this entry. */
   readonly forgottenIndex?: number;
+  /** The id of the topic in which a queue's group stores its outcomes, or 0. */
+  readonly outcomesTopicId?: number;
+  readonly totals?: Totals;
 }
+
+/** How many jobs of a queue's group have ended. `unreported` counts the cancelled ones that have no outcome yet. */
+export const TOTALS = ["finished", "dead", "cancelled", "unreported"] as const;
+export type Totals = Record<(typeof TOTALS)[number], number>;
 
 /** The name of the group that keeps a topic's ids while it has no worker group. No client can use this name. */
 export const STANDBY = "";
 
 /** See `spans.ts`. A span stores the index of its kind. */
-export const SPAN_KINDS = ["cancelled", "forgotten", "settled", "wanted"] as const;
+export const SPAN_KINDS = ["cancelled", "forgotten", "settled", "wanted", "diverted"] as const;
 export type SpanKind = (typeof SPAN_KINDS)[number];
 
 export interface SpanChange extends GroupRange {
@@ -63,6 +70,8 @@ export interface SourceValue {
   readonly deadBelow: number;
   /** For `DEAD_LETTERS`: the id of the topic that the offsets of letters refer to. Otherwise 0. */
   readonly lettersTopicId: number;
+  /** After a reset: the records below this offset may have a tenant, but no row. 0 once the group has passed them. */
+  readonly replayedTo: number;
 }
 
 /** A grant is the set of leases that one worker call receives. These fields apply to every lease in the grant. */

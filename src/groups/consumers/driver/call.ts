@@ -1,9 +1,10 @@
-import { ProglogError } from "#base";
+import { JOB_CANCELLED, ProglogError } from "#base";
 import type { WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
 import type { Group, Leased, Offered, Poll, Verdict } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
 import type { OutputTopics } from "./delays/delayed-topic.ts";
 import type { InvalidOutputs } from "./output-validation.ts";
+import type { Ending } from "./outcomes/outcomes.ts";
 
 /** The call of a worker, from its arrival to its response. */
 export interface Call {
@@ -14,6 +15,10 @@ export interface Call {
   /** The group's starting offsets, if this call may create the group. */
   readonly cursors: readonly number[] | undefined;
   readonly invalidOutputs?: InvalidOutputs | undefined;
+  /** Absent unless the group stores outcomes. */
+  readonly endings?: ReadonlyMap<WorkResult, Ending> | undefined;
+  /** The id of the outcomes topic, if the call turns outcomes on. */
+  readonly outcomesTopicId?: number | undefined;
   /** Absent if the call has no delayed outputs. */
   readonly outputTopics?: OutputTopics | undefined;
   readonly arrivedAtMs: number;
@@ -38,13 +43,14 @@ const REASONS = {
     "the group does not recognize this lease: the token was modified, belongs to another group, or predates a reset",
   outside: "the lease does not include this offset",
   ended: "the lease has ended, and the record may have been delivered to another worker",
+  cancelled: "the job was cancelled",
 } as const;
 
 export function leaseLost(
   { lease, offset }: WorkResult,
   why: Exclude<Verdict["rejection"], "outputs" | undefined>,
 ): WorkRefusal {
-  const details = { offset: String(offset) };
+  const details = { offset: String(offset), ...(why === "cancelled" && { reason: JOB_CANCELLED }) };
   const error = new ProglogError("LEASE_LOST", `offset ${offset}: ${REASONS[why]}`, { details });
   return { lease, error };
 }

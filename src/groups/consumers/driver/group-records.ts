@@ -1,7 +1,15 @@
 import { deadTopicOf, type ProglogError } from "#base";
 import type { Clock, GroupRange, LeasedRecord } from "#base";
-import { DEAD_LETTERS, holeAt, copyOf, withoutCancelled } from "#groups/consumers/core";
-import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
+import { DEAD_LETTERS, holeAt, copyOf, withoutHidden } from "#groups/consumers/core";
+import type {
+  Found,
+  Group,
+  JobError,
+  Leased,
+  Purpose,
+  Source,
+  SourceRecords,
+} from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -19,7 +27,7 @@ import {
   type ErrorPointer,
   type HeldRecords,
   isStored,
-  textOf,
+  errorIn,
 } from "./held/held-records.ts";
 
 /** The uncommitted records of one topic, by partition. */
@@ -73,7 +81,7 @@ export class GroupRecords implements RecordsOwner {
 
   readonly of = (source: Source): SourceRecords => {
     if (source.partition !== DEAD_LETTERS) {
-      const records = withoutCancelled(this.#partition(source.partition), source);
+      const records = withoutHidden(this.#partition(source.partition), source);
       return source.held.next(0) < records.lowest ? this.#withCopies(records, source) : records;
     }
     const letters = this.#lettersOf(source);
@@ -85,11 +93,11 @@ export class GroupRecords implements RecordsOwner {
     };
   };
 
-  /** Returns the text of an error, or undefined while it is being read. */
-  errorOf(error: string | ErrorPointer): string | undefined {
-    if (typeof error === "string") return error;
+  /** Returns an error, or undefined while it is being read. */
+  errorOf(error: JobError | ErrorPointer): JobError | undefined {
+    if ("text" in error) return error;
     const found = this.#heldAt(error.offset, "front");
-    return found && textOf(found, error.key);
+    return found && errorIn(found, error.key);
   }
 
   /**

@@ -72,6 +72,10 @@ export function pollOf(request: WorkRequest): Poll {
   });
 }
 
+export function hasTenantLimits(settings: WorkSettings): boolean {
+  return (settings.tenantConcurrency ?? settings.tenantRatePerSecond) !== undefined;
+}
+
 export function checkOrder(order: string | undefined): void {
   if (order === undefined || CONSUMER_ORDERS.some((each) => each === order)) return;
   throw rejected(`order must be "key", "partition" or "none", not ${quoted(order)}`);
@@ -98,6 +102,9 @@ function checkSettings({ settings, maxRecords, requestId }: WorkRequest): void {
   checkStart(settings.from);
   if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
   checkRanges("WorkSettings", settings);
+  if (settings.queue !== true && (settings.outcomes === true || hasTenantLimits(settings))) {
+    throw rejected("outcomes and the limits per tenant require the setting queue");
+  }
   if (groupConcurrency !== undefined && maxRecords !== undefined && requestId === "") {
     throw rejected(
       "set request_id when combining max_records with group_concurrency, because concurrent calls are counted by request id",

@@ -13,6 +13,7 @@ import {
   positionOf,
   removeSpan,
   sourceOf,
+  tidyTurns,
   transitions,
 } from "#groups/consumers/core";
 import type { Dispatcher, Group, Removals, Source, SourceRecords } from "#groups/consumers/core";
@@ -53,6 +54,7 @@ export class TableUpkeep {
     const { table, spans } = this.#core.context;
     for (const group of this.#core.all()) {
       if (group.ownsIds) this.#followErasures(group);
+      tidyTurns(group);
       if (group.rowCount + group.settled.rangeCount === 0) continue;
       if (group.pendingRows.size > 0) this.#dropErasedPending(group);
       const isExpired = expireRows(group, 0);

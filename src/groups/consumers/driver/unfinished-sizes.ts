@@ -118,7 +118,7 @@ function unfinishedOffsets(source: Source, to: number, countMax: number): number
   const offsets: number[] = [];
   for (const range of without(
     [{ from: source.cursor, to }],
-    source.cancelled.within(source.cursor, to, countMax),
+    source.hidden.within(source.cursor, to, countMax),
   )) {
     if (offsets.length + range.to - range.from > countMax) return undefined;
     for (let offset = range.from; offset < range.to; offset++) offsets.push(offset);

@@ -102,7 +102,11 @@ test("a lane's earlier result is dropped if the lane waits again, or has moved p
   const result: WorkResult = { lease: token, offset: 0, outcome: "done" };
   const lane = deferResult(group, result) ?? assert.fail();
   const charges = t.mock.method(Shares.prototype, "add").mock;
-  const waiting = new WaitingResults(core, { withId: () => undefined } as unknown as Topics);
+  const waiting = new WaitingResults(
+    core,
+    { withId: () => undefined } as unknown as Topics,
+    undefined as never,
+  );
   for (let count = 0; count < 2; count++) waiting.begin(lane, result, FULL);
   const memory = charges.calls[0]?.this as Shares;
   assert.equal(memory.total, limits.waitingObjectBytes);

@@ -6,9 +6,9 @@
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
  * about it is stored: after a leader change, the record is simply redelivered.
  */
-import { NO_ROOM, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
+import { NO_ROOM, outcomesTopicOf, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
-import { finish, requeue, rowsFinishedBy } from "#groups/consumers/core";
+import { finish, requeue, rowsFinishedBy, transitions } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
@@ -18,6 +18,7 @@ import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
+import { type Ending, outcomeBytes, type Outcomes } from "./outcomes/outcomes.ts";
 
 interface WaitingResult {
   readonly offset: number;
@@ -25,6 +26,7 @@ interface WaitingResult {
   readonly targets: readonly string[];
   /** Undefined if they did not fit into memory. The record is then redelivered once there is room. */
   readonly outputs: readonly WorkOutput[] | undefined;
+  readonly ending?: Ending | undefined;
   readonly bytes: number;
   /** Dropped outputs cannot be tested against the limit on job ids, so their record waits until this time. */
   readonly rerunAtMs?: number;
@@ -57,10 +59,12 @@ export class IdsFull extends ProglogError {
 export class WaitingResults {
   readonly #core: Dispatcher;
   readonly #topics: Topics;
+  readonly #outcomes: Outcomes;
   readonly #groups = new Map<Group, WaitingGroup>();
   readonly #memory = new Shares(memoryPlan().waitingOutputBytes);
 
-  constructor(core: Dispatcher, topics: Topics) {
+  constructor(core: Dispatcher, topics: Topics, outcomes: Outcomes) {
+    this.#outcomes = outcomes;
     this.#core = core;
     this.#topics = topics;
   }
@@ -139,7 +143,7 @@ export class WaitingResults {
   }
 
   /** Holds the result for the first record of a lane that was just deferred. */
-  begin(lane: Lane, result: WorkResult, error: ProglogError): void {
+  begin(lane: Lane, result: WorkResult, error: ProglogError, ending?: Ending): void {
     const { group } = lane.source;
     this.#remove(lane);
     const waiting = this.#groups.get(group) ?? {
@@ -151,25 +155,25 @@ export class WaitingResults {
     this.#groups.set(group, waiting);
     waiting.error = error;
     waiting.lanes.set(lane, []);
-    this.add(lane, result);
+    this.add(lane, result, ending);
     group.wake();
   }
 
   /** Holds a further `done` result of the lease with which `begin` was called. */
-  add(lane: Lane, { offset, outputs = [] }: WorkResult): void {
+  add(lane: Lane, { offset, outputs = [] }: WorkResult, ending?: Ending): void {
     const { group } = lane.source;
     const waiting = this.#groups.get(group);
     const results = waiting?.lanes.get(lane);
     if (waiting === undefined || results === undefined) return;
     const last = results.at(-1);
     if (last !== undefined && (last.outputs === undefined || offset <= last.offset)) return;
-    let bytes = limits.waitingObjectBytes;
+    let bytes = limits.waitingObjectBytes + (ending ? outcomeBytes(ending) : 0);
     for (const { record } of outputs) {
       bytes += recordSize(record) + limits.waitingObjectBytes * (1 + (record.headers?.length ?? 0));
     }
-    const targets = targetsOf(outputs);
+    const targets = targetsOf(group, outputs);
     if (this.#memory.admits(group.owner, bytes)) {
-      results.push({ offset, targets, outputs: outputs.map(copyOf), bytes });
+      results.push({ offset, targets, outputs: outputs.map(copyOf), ending, bytes });
       this.#count(group, waiting, bytes);
     } else {
       results.push({
@@ -201,7 +205,7 @@ export class WaitingResults {
         next !== undefined && lane.list === group.deferred;
         next = results[0]
       ) {
-        const { offset, outputs, rerunAtMs = 0 } = next;
+        const { offset, outputs, ending, rerunAtMs = 0 } = next;
         if (offset < lane.from || isErasedIn(this.#topics, lane.source, offset)) break;
         const error = this.rejection(lane.source, next, entry.room);
         if (error !== undefined) {
@@ -221,14 +225,16 @@ export class WaitingResults {
         if (
           steps >= consumerLimits.groupStepsPerTurn ||
           !changes.hasCapacity ||
-          !entry.fit(placed)
+          !entry.fit(placed, ending && outcomeBytes(ending))
         ) {
           group.wake();
           return steps;
         }
         steps += consumerLimits.stepsPerLease * (1 + placed.length);
+        const row = ending && transitions.rowFor(lane, offset);
         finish(lane, offset + 1, "done");
         entry.add(placed);
+        if (ending && row !== undefined) this.#outcomes.add(entry, group, row, ending);
         results.shift();
         this.#count(group, waiting, -next.bytes);
         if (!lane.hasHead) break;
@@ -260,9 +266,10 @@ export class WaitingResults {
   }
 }
 
-/** The topics to which the outputs add records. A cancellation adds none. */
-export function targetsOf(outputs: readonly WorkOutput[]): string[] {
+/** The topics to which a result with these outputs adds records. A cancellation adds none. */
+export function targetsOf(group: Group, outputs: readonly WorkOutput[]): string[] {
   const topics = new Set<string>();
+  if (group.outcomesTopicId !== 0) topics.add(outcomesTopicOf(group));
   for (const { topic, delay } of outputs) if (delay?.cancel !== true) topics.add(topic);
   return [...topics];
 }

@@ -12,6 +12,7 @@ import {
   homeOf,
   laneOfRow,
   offsetOf,
+  placeOf,
   sourceOf,
   textOfName,
   turnKeyOf,
@@ -32,11 +33,14 @@ import {
   NO_ROW,
   OFFSET,
   PARTITION,
-  PLACE,
+  IS_CANCELLING,
+  IS_DIVERTED,
+  TENANT,
   PREVIOUS,
   type Rows,
   TIME_MS,
 } from "./rows.ts";
+import { awaitTurn, countForTenant, tenantOf } from "../tenants.ts";
 
 /** 1 to enter a row into an index, and -1 to take it out. */
 export type Direction = 1 | -1;
@@ -74,6 +78,11 @@ export function indexState(group: Group, row: number, by: Direction): void {
     heap.delete(row);
   }
   countHeldRecords(group, row, by);
+  countForTenant(group, row, by);
+  if (state === "queued" && rows.get(row, TENANT) !== 0 && rows.get(row, OFFSET) >= 0) {
+    homeOf(group, row).queuedForTenants += by;
+  }
+  if (rows.has(row, IS_CANCELLING)) context.table.cancelling[by > 0 ? "add" : "delete"](row);
   if (state !== "discarded" && rows.has(row, HAS_LETTER)) {
     indexIn(group.dead.rows, rows.get(row, CONTENT), row, by);
   }
@@ -100,7 +109,9 @@ function indexIn(map: OffsetMap, offset: number, row: number, by: Direction): vo
 function evictionHeapOf(group: Group, row: number): RowHeap | undefined {
   const state = group.rows.stateOf(row);
   if (state === "queued") {
-    const isNeeded = group.rows.has(row, HAS_ID) || group.rows.has(row, HAS_FAILED);
+    const { rows } = group;
+    const isNeeded =
+      rows.has(row, HAS_ID) || rows.has(row, HAS_FAILED) || rows.has(row, IS_CANCELLING);
     return isNeeded ? undefined : group.followedRows;
   }
   if (state === "delayed" || isHeld(state)) return undefined;
@@ -135,9 +146,11 @@ export function isNewer(rows: Rows, row: number = NO_ROW, other: number): boolea
 
 /** The order of a key's held rows. A job that has started keeps its turn among those with its place. */
 export function byPlace(rows: Rows, row: number, other: number): number {
-  const turnOf = (each: number): number =>
-    rows.stateOf(each) === "redriven" ? rows.get(each, TIME_MS) : 0;
-  return rows.get(row, PLACE) - rows.get(other, PLACE) || turnOf(row) - turnOf(other);
+  const turnOf = (each: number): number => {
+    const state = rows.stateOf(each);
+    return state === "redriven" ? rows.get(each, TIME_MS) : state === "waiting" ? Infinity : 0;
+  };
+  return placeOf(rows, row) - placeOf(rows, other) || turnOf(row) - turnOf(other);
 }
 
 /** The held rows of a key form a ring, of which only the first is scheduled. A new row nearly always joins at an end. */
@@ -197,20 +210,32 @@ export function schedule(group: Group, row: number): void {
   const state = rows.stateOf(row);
   const home = homeOf(group, row);
   const waitMs = rows.get(row, TIME_MS) - context.wallMs;
-  if (state !== "redriven" && waitMs > 0) {
+  const isRetry = state === "retrying" || state === "postponed";
+  if (isRetry && waitMs > 0) {
     (state === "retrying" ? group.retryingRows : group.postponedRows).push(row);
+    if (state === "postponed") countSleeping(group, row, 1);
     group.wakeAt(context.endOfWait(waitMs));
     return;
   }
-  (state === "redriven" ? home.redriven : home.due).push(row);
-  if (state !== "redriven") group.dueSources.add(home);
+  if (rows.has(row, IS_DIVERTED)) {
+    awaitTurn(home, row, isRetry);
+  } else {
+    (isRetry ? home.due : home.redriven).push(row);
+    if (isRetry) group.dueSources.add(home);
+  }
   group.wake();
 }
 
 export function unschedule(group: Group, row: number): void {
   const home = homeOf(group, row);
-  for (const heap of [group.retryingRows, group.postponedRows, home.due, home.redriven]) {
-    if (heap.delete(row)) break;
-  }
+  const turn = tenantOf(group, row)?.turns[home.partition];
+  if (turn?.waiting.delete(row) === true || turn?.due?.delete(row) === true) return;
+  if (group.postponedRows.delete(row)) countSleeping(group, row, -1);
+  else if (!group.retryingRows.delete(row) && !home.due.delete(row)) home.redriven.delete(row);
   if (home.due.size === 0) group.dueSources.delete(home);
+}
+
+function countSleeping(group: Group, row: number, by: Direction): void {
+  const tenant = tenantOf(group, row);
+  if (tenant !== undefined) tenant.counts.delayed += by;
 }

@@ -7,6 +7,10 @@ import {
   GROUP_ID,
   HAS_LETTER,
   IS_APPENDED,
+  IS_DIVERTED,
+  PLACE,
+  TENANT,
+  type Rows,
   IS_NEWEST,
   isUnfinished,
   KEY_HASH,
@@ -50,8 +54,15 @@ export function copyOf({ rows }: Group, row: number): number {
 
 /** The key of the lane with which the job takes turns, or `NO_KEY` if it needs no order. */
 export function turnKeyOf({ order, rows }: Group, row: number): number {
-  if (order === "key") return rows.get(row, KEY_HASH);
-  return order === "partition" ? 0 : NO_KEY;
+  if (order !== "key") return order === "partition" ? 0 : NO_KEY;
+  const key = rows.get(row, KEY_HASH);
+  // Order holds within a tenant, so that one tenant's limit cannot delay another's job with the same key.
+  return key >= 0 && rows.has(row, IS_DIVERTED) ? Math.abs(key - rows.get(row, TENANT)) : key;
+}
+
+/** A held job runs before its key's records from this offset on, and after the earlier ones. */
+export function placeOf(rows: Rows, row: number): number {
+  return rows.get(row, rows.has(row, HAS_LETTER) ? PLACE : OFFSET);
 }
 
 /** The lane in which a held job runs, if that is open. */

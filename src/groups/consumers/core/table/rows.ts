@@ -1,5 +1,5 @@
 /**
- * The memory of the job table. A *row* is a number that selects 128 bytes, outside the JavaScript heap. All groups share
+ * The memory of the job table. A *row* is a number that selects 136 bytes, outside the JavaScript heap. All groups share
  * one `Rows`, so that one limit bounds their memory. The first `ROW_BYTES` of a row are also its stored form.
  */
 import { assert } from "#base";
@@ -14,7 +14,9 @@ export const ROW_STATES = [
   "delayed",
   /** Ahead of the cursor, or in the lane of its key. */
   "queued",
-  /** These three are *held*: the job waits outside its key's lane, and runs in a lane of its own. */
+  /** These four are *held*: the job waits outside its key's lane, and runs in a lane of its own. */
+  /** Has not run yet, and waits for the turn of its tenant. */
+  "waiting",
   "retrying",
   "postponed",
   "redriven",
@@ -31,10 +33,12 @@ export const ROW_STATES = [
 ] as const;
 
 export type RowState = (typeof ROW_STATES)[number];
-export type HeldState = "retrying" | "postponed" | "redriven";
+export type HeldState = "waiting" | "retrying" | "postponed" | "redriven";
 
 export function isHeld(state: RowState): state is HeldState {
-  return state === "retrying" || state === "postponed" || state === "redriven";
+  return (
+    state === "waiting" || state === "retrying" || state === "postponed" || state === "redriven"
+  );
 }
 
 export function isUnfinished(state: RowState): boolean {
@@ -56,9 +60,9 @@ const STATE_AT = 0;
 const NAME_AT = 8;
 export const NAME_BYTES = 16;
 /** The fields from here on describe attempts. Most rows have none, and are stored without them. */
-const ATTEMPTS_AT = 76;
-export const ROW_BYTES = 108;
-const SLOT_BYTES = 128;
+const ATTEMPTS_AT = 82;
+export const ROW_BYTES = 114;
+const SLOT_BYTES = 136;
 
 export const PARTITION: Field = field(2, 2);
 export const GROUP_ID: Field = field(4, 4);
@@ -70,7 +74,7 @@ export const TICKET: Field = field(24, 6);
 export const OFFSET: Field = field(30, 6, 1);
 export const KEY_HASH: Field = field(36, 8);
 export const ADDED_MS: Field = field(44, 6);
-/** When the job is due, or when it has ended. For `redriven`, a counter that orders the redrives. */
+/** When the job is due, or when it has ended. For `redriven`, a time that is unique, and so orders the redrives. */
 export const TIME_MS: Field = field(50, 6);
 /** The record's timestamp and its entry, for receipts. */
 export const TIMESTAMP_MS: Field = field(56, 8);
@@ -78,23 +82,37 @@ const ENTRY_INDEX = field(64, 6);
 const ENTRY_TERM = field(70, 4);
 /** An index into `Rows.clusters`. */
 const ENTRY_CLUSTER = field(74, 2);
+/** The hash of the tenant's name, or 0. */
+export const TENANT: Field = field(76, 6);
+/** When the first attempt began. */
+export const STARTED_MS: Field = field(82, 6);
+/** For an ended job, this counts all attempts. */
+export const FAILURES: Field = field(88, 4);
 /** The offset of the dead letter if `HAS_LETTER`, or else of the job's copy in `HELD_TOPIC`, or -1. */
-export const CONTENT: Field = field(76, 6, 1);
+export const CONTENT: Field = field(92, 6, 1);
 /** The offset of the latest error in `HELD_TOPIC`, or -1. */
-export const ERROR: Field = field(82, 6, 1);
-/** A held job runs before its key's records from this offset on, and after the earlier ones. */
-export const PLACE: Field = field(88, 6);
-export const STARTED_MS: Field = field(94, 6);
-export const FAILURES: Field = field(100, 4);
-export const EXPIRIES: Field = field(104, 2);
-export const EXPIRED_PROBES: Field = field(106, 1);
+export const ERROR: Field = field(98, 6, 1);
+/** These three share their bytes. A redriven job has the first (see `placeOf`). */
+export const PLACE: Field = field(104, 6);
+/** When a dead or discarded job died, or 0. */
+export const DIED_MS: Field = PLACE;
+/** For a finished job with a result: the offset of its outcome. Otherwise -1. */
+export const OUTCOME: Field = field(104, 6, 1);
+export const EXPIRIES: Field = field(110, 2);
+export const EXPIRED_PROBES: Field = field(112, 1);
 
 /** These exist only in memory. The first two link the held rows of a key. */
-export const PREVIOUS: Field = field(108, 4, 1);
-export const NEXT: Field = field(112, 4, 1);
-export const NAME_CHAIN: Field = field(116, 4, 1);
-export const KEY_CHAIN: Field = field(120, 4, 1);
-export const HEAP_INDEX: Field = field(124, 4);
+export const PREVIOUS: Field = field(116, 4, 1);
+export const NEXT: Field = field(120, 4, 1);
+export const NAME_CHAIN: Field = field(124, 4, 1);
+export const KEY_CHAIN: Field = field(128, 4, 1);
+export const HEAP_INDEX: Field = field(132, 4);
+
+/** When a job's first attempt began, or 0, and how many it has had. */
+export interface Attempts {
+  readonly startedMs: number;
+  readonly count: number;
+}
 
 export interface Flag {
   readonly at: number;
@@ -109,11 +127,15 @@ export const IS_NEWEST: Flag = { at: 1, mask: 4 };
 export const HAS_TOKEN: Flag = { at: 1, mask: 8 };
 export const WAS_DELAYED: Flag = { at: 1, mask: 16 };
 export const IS_APPENDED: Flag = { at: 1, mask: 32 };
-export const HAS_LETTER: Flag = { at: 107, mask: 1 };
+/** The job runs in the turns of its tenant. See `../turns.ts`. */
+export const IS_DIVERTED: Flag = { at: 1, mask: 64 };
+export const HAS_LETTER: Flag = { at: 113, mask: 1 };
 /** See `../probes.ts`. */
-export const IS_SUSPECT: Flag = { at: 107, mask: 2 };
+export const IS_SUSPECT: Flag = { at: 113, mask: 2 };
 /** The job has had an error since it was queued, so its dead letter may need the row. */
-export const HAS_FAILED: Flag = { at: 107, mask: 4 };
+export const HAS_FAILED: Flag = { at: 113, mask: 4 };
+/** The job ends as cancelled as soon as it is not running. See `../cancel.ts`. */
+export const IS_CANCELLING: Flag = { at: 113, mask: 8 };
 
 const PAGE_BITS = 9;
 const PAGE_ROWS = 1 << PAGE_BITS;
@@ -161,9 +183,15 @@ export class Rows {
 
   /**
    * The change that most jobs end with. It is stored without the row, so the leader and replay both call this. Only a
-   * discarded job keeps its attempts and its letter.
+   * discarded job keeps its earlier attempts and its letter.
    */
-  restate(row: number, groupId: number, state: RowState, timeMs: number): void {
+  restate(
+    row: number,
+    groupId: number,
+    state: RowState,
+    timeMs: number,
+    attempts?: Attempts,
+  ): void {
     const page = this.#page(row);
     const start = startOf(row);
     if (state === "free") {
@@ -178,6 +206,10 @@ export class Rows {
     this.setState(row, state);
     this.set(row, GROUP_ID, groupId);
     this.set(row, TIME_MS, timeMs);
+    if (state === "queued" || state === "waiting") this.flag(row, IS_DIVERTED, state === "waiting");
+    if (attempts === undefined || attempts.startedMs === 0) return;
+    this.set(row, STARTED_MS, attempts.startedMs);
+    this.set(row, FAILURES, attempts.count);
   }
 
   /** Releases the row's page if that is empty. The first page stays, so that a lone job allocates nothing. */

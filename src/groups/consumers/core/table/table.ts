@@ -28,6 +28,12 @@ export const RESTATED = 0b0011;
 export const UNNAMED = 0b0100;
 export const REWRITTEN = 0b1111;
 
+/** Why an attempt has failed. `message` is the part of `text` without the class, the causes and the stack. */
+export interface JobError {
+  readonly text: string;
+  readonly message: string;
+}
+
 export class Table {
   readonly rows: Rows;
   readonly rowsMax: number;
@@ -42,7 +48,9 @@ export class Table {
   /** The rows whose record or letter is in the next entry, each with the function that takes its offset. */
   readonly unplaced: Map<number, unknown> = new Map();
   /** The errors that are not in `HELD_TOPIC` yet, by row. */
-  readonly errors: Map<number, string> = new Map();
+  readonly errors: Map<number, JobError> = new Map();
+  /** The rows with `IS_CANCELLING`. */
+  readonly cancelling: Set<number> = new Set();
   /** The number of errors and copies in `HELD_TOPIC` that rows refer to. */
   heldRecords = 0;
   /** The `TIME_MS` of the latest redriven row. */

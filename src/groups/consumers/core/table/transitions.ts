@@ -6,7 +6,7 @@ import { assert } from "#base";
 import type { EntryId } from "#base";
 import { rangeOf } from "../ranges.ts";
 import { NO_KEY } from "../records.ts";
-import { addSpan, removeSpan } from "../spans.ts";
+import { addSpan, divertInMemory, removeSpan } from "../spans.ts";
 import type { Group, Lane, Source } from "../state.ts";
 import {
   countHeldRecords,
@@ -19,13 +19,25 @@ import {
   schedule,
   unschedule,
 } from "./indexes.ts";
-import { homeOf, type JobName, laneOfRow, newestWith, positionOf, rowOfHead } from "./queries.ts";
+import {
+  homeOf,
+  type JobName,
+  laneOfRow,
+  newestWith,
+  positionOf,
+  rowOfHead,
+  turnKeyOf,
+} from "./queries.ts";
 import * as field from "./rows.ts";
-import { isHeld, isUnfinished, NO_ROW, type RowState } from "./rows.ts";
-import { MOVED, RESTATED, REWRITTEN, UNNAMED } from "./table.ts";
+import { type Attempts, isHeld, isUnfinished, NO_ROW, type RowState } from "./rows.ts";
+import { type JobError, MOVED, RESTATED, REWRITTEN, UNNAMED } from "./table.ts";
+import { countForTenant, hasTurns } from "../tenants.ts";
 
 /** The key and the framing of a record in `HELD_TOPIC`. */
 const HELD_RECORD_BYTES = 64;
+
+/** Diverted ranges leave this fraction of the spans to cancellations. */
+const SPARE_SPANS_FRACTION = 1 / 4;
 
 const NAME_FIELDS = [field.TICKET, field.ADDED_MS, field.TIMESTAMP_MS];
 const NAME_FLAGS = [
@@ -42,6 +54,8 @@ export interface Naming extends JobName {
   /** False if the name is that of a pending record. Such a row only lets a receipt follow its job. */
   readonly hasId: boolean;
   readonly hasToken: boolean;
+  /** See `field.TENANT`. */
+  readonly tenant?: number | undefined;
 }
 
 /** Where the log has put a job's record, pending record or dead letter. */
@@ -61,6 +75,7 @@ export interface Letter {
   /** The offset of the job's record, or -1 if the letter belongs to no job of this group. */
   readonly position: number;
   readonly keyHash: number;
+  readonly tenant?: number | undefined;
 }
 
 /** A new job, which `delay`, `append` or `end` must take up next. */
@@ -75,6 +90,7 @@ export function add(
   const row = rows.allocate("delayed");
   rows.set(row, field.GROUP_ID, group.id);
   rows.flag(row, field.WAS_DELAYED, wasDelayed);
+  rows.set(row, field.TENANT, naming.tenant ?? 0);
   setName(group, row, naming, addedMs, isNewest);
   indexAll(group, row, 1);
   return row;
@@ -96,22 +112,22 @@ export function delay(group: Group, row: number, partition: number, atMs: number
 export function append(group: Group, row: number, partition: number, keyHash: number): Place {
   const { rows } = group;
   expect(group, row, "delayed");
-  // A job with an id counts as unfinished before and after.
-  const isFollowed = !rows.has(row, field.HAS_ID);
+  // A job with an id and no tenant is in the same indexes before and after.
+  const isReindexed = !rows.has(row, field.HAS_ID) || rows.get(row, field.TENANT) !== 0;
   indexOffset(group, row, -1);
-  if (isFollowed) indexState(group, row, -1);
+  if (isReindexed) indexState(group, row, -1);
   rows.setState(row, "queued");
   rows.flag(row, field.IS_APPENDED);
   rows.set(row, field.OFFSET, -1);
   rows.set(row, field.PARTITION, partition);
   rows.set(row, field.KEY_HASH, keyHash);
   rows.set(row, field.TIME_MS, rows.get(row, field.TIME_MS) || rows.get(row, field.ADDED_MS));
-  if (isFollowed) indexState(group, row, 1);
+  if (isReindexed) indexState(group, row, 1);
   return placeRecord(group, row);
 }
 
 /** Notes the error of the lane's first record. The driver stores the text, and then calls `storeError`. */
-export function fail(lane: Lane, error: string): void {
+export function fail(lane: Lane, error: JobError): void {
   const { group } = lane.source;
   const row = rowFor(lane);
   const isQueued = group.rows.stateOf(row) === "queued";
@@ -119,7 +135,8 @@ export function fail(lane: Lane, error: string): void {
   group.rows.flag(row, field.HAS_FAILED);
   if (isQueued) indexState(group, row, 1);
   group.context.table.errors.set(row, error);
-  group.context.changes.attachedBytes += HELD_RECORD_BYTES + 3 * error.length;
+  group.context.changes.attachedBytes +=
+    HELD_RECORD_BYTES + 3 * (error.text.length + error.message.length);
   mark(group, row, REWRITTEN);
 }
 
@@ -132,7 +149,8 @@ export function hold(lane: Lane, state: "retrying" | "postponed", atMs: number):
   const before = rows.stateOf(row);
   assert(isHeld(before) === (lane.row === row), "a held job runs in a lane of its own");
   lane.row = NO_ROW;
-  if (!isHeld(before)) indexState(group, row, -1);
+  if (isHeld(before)) countForTenant(group, row, -1);
+  else indexState(group, row, -1);
   rows.setState(row, state);
   rows.set(row, field.TIME_MS, Math.max(0, atMs));
   rows.set(row, field.STARTED_MS, lane.sinceMs);
@@ -143,13 +161,58 @@ export function hold(lane: Lane, state: "retrying" | "postponed", atMs: number):
   if (isHeld(before)) {
     heldCounts[before] -= 1;
     heldCounts[state] += 1;
+    countForTenant(group, row, 1);
     schedule(group, row);
   } else {
-    rows.set(row, field.PLACE, from);
     indexState(group, row, 1);
   }
   // The record may have been deleted or erased while its handler ran.
   source.suspects.add({ from, to: from + 1 });
+  mark(group, row, REWRITTEN);
+}
+
+/** Moves a job to the turns of its tenant. It must have no lane of its own, and must leave the lane of its key next. */
+export function divert(group: Group, row: number, tenant: number): void {
+  const { rows } = group;
+  indexState(group, row, -1);
+  if (rows.stateOf(row) === "queued") rows.setState(row, "waiting");
+  rows.set(row, field.TENANT, tenant);
+  rows.flag(row, field.IS_DIVERTED);
+  indexState(group, row, 1);
+  mark(group, row, REWRITTEN);
+}
+
+/**
+ * Diverts a queued job ahead of the cursor, if it has a tenant. Returns false if it is left to the cursor. That happens
+ * without room for its span, and if it has a key although `isInOrder` is false: it could overtake an earlier job.
+ */
+export function divertEarly(group: Group, row: number, isInOrder: boolean): boolean {
+  const { rows, context, owner } = group;
+  if (rows.get(row, field.TENANT) === 0 || rows.stateOf(row) !== "queued") return true;
+  const home = homeOf(group, row);
+  const offset = positionOf(group, row);
+  const hasRoom =
+    home.diverted.has(offset - 1) ||
+    context.spans.admits(owner, context.spans.max * SPARE_SPANS_FRACTION);
+  const mayOvertake = !isInOrder && turnKeyOf(group, row) >= 0;
+  if (!hasRoom || mayOvertake || rows.has(row, field.IS_CANCELLING)) return false;
+  indexState(group, row, -1);
+  rows.restate(row, group.id, "waiting", rows.get(row, field.TIME_MS));
+  indexState(group, row, 1);
+  divertInMemory(home, rangeOf(offset));
+  home.copiedBelow = Math.min(home.copiedBelow, offset);
+  return true;
+}
+
+/** The job ends as cancelled as soon as it is not running. */
+export function requestCancel(group: Group, row: number): void {
+  const { rows, context } = group;
+  assert(isUnfinished(rows.stateOf(row)), "a job ends once");
+  const isReindexed = !isHeld(rows.stateOf(row));
+  if (isReindexed) indexState(group, row, -1);
+  rows.flag(row, field.IS_CANCELLING);
+  if (isReindexed) indexState(group, row, 1);
+  context.table.cancelling.add(row);
   mark(group, row, REWRITTEN);
 }
 
@@ -171,7 +234,11 @@ export function die(lane: Lane, keyHash: number): Place {
   const { group } = lane.source;
   const row = rowFor(lane);
   lane.row = NO_ROW;
-  return bury(group, row, keyHash, lane.failures + lane.expiries);
+  const place = bury(group, row, keyHash, lane.failures + lane.expiries);
+  group.rows.set(row, field.STARTED_MS, lane.sinceMs);
+  group.rows.set(row, field.DIED_MS, group.context.wallMs);
+  group.countEnded("dead", 1);
+  return place;
 }
 
 export function bury(group: Group, row: number, keyHash: number, attempts: number): Place {
@@ -190,7 +257,7 @@ export function bury(group: Group, row: number, keyHash: number, attempts: numbe
 /** Makes a row for the job at a position, or for one that is known only by its dead letter. */
 export function adopt(
   group: Group,
-  { partition, position, keyHash }: Omit<Letter, "offset">,
+  { partition, position, keyHash, tenant = 0 }: Omit<Letter, "offset">,
 ): number {
   const { rows, context } = group;
   const row = rows.allocate("queued");
@@ -199,11 +266,17 @@ export function adopt(
   rows.set(row, field.PARTITION, partition);
   rows.set(row, field.OFFSET, position);
   rows.set(row, field.KEY_HASH, keyHash);
+  rows.set(row, field.TENANT, tenant);
   rows.set(row, field.ADDED_MS, context.wallMs);
   rows.set(row, field.TIME_MS, context.wallMs);
   indexAll(group, row, 1);
   mark(group, row, REWRITTEN);
   return row;
+}
+
+/** Makes a row for a job with a tenant and no name, whose record is appended to its topic. */
+export function appendForTenant(group: Group, job: Omit<Letter, "offset" | "position">): Place {
+  return placeRecord(group, adopt(group, { ...job, position: -1 }));
 }
 
 /** Gives a job that is known only by its dead letter its id back. */
@@ -233,7 +306,9 @@ export function redrive(group: Group, row: number, place: number): void {
   if (isNameFree) setNewest(group, row, true);
   indexState(group, row, -1);
   rows.setState(row, "redriven");
-  rows.set(row, field.TIME_MS, ++context.table.lastRedrive);
+  context.table.lastRedrive = Math.max(context.table.lastRedrive + 1, context.wallMs);
+  rows.set(row, field.TIME_MS, context.table.lastRedrive);
+  rows.set(row, field.STARTED_MS, 0);
   rows.set(row, field.PLACE, place);
   rows.set(row, field.FAILURES, 0);
   indexState(group, row, 1);
@@ -243,24 +318,43 @@ export function redrive(group: Group, row: number, place: number): void {
 }
 
 /**
- * Ends a job. If it has no name and the spans can tell its state, its row is freed. A cancelled job must be in a span.
+ * Ends a job. Outside a queue, its row is freed if it has no name and the spans can tell its state.
+ * A cancelled job must be in a span.
  * The late result of an expired lease can still finish a job whose record was deleted.
  */
-export function end(group: Group, row: number, state: EndedState): void {
+export function end(group: Group, row: number, reached: EndedState, attempts?: Attempts): void {
   const { rows, context } = group;
+  const state = rows.has(row, field.IS_CANCELLING) ? "cancelled" : reached;
   const before = rows.stateOf(row);
   const isAllowed =
     isUnfinished(before) || before === "dead" || (before === "deleted" && state === "finished");
   assert(isAllowed && (state !== "discarded" || before === "dead"), "a job ends once");
   assert(!isHeld(before) || laneOfRow(group, row) === undefined, "a job ends outside its lane");
-  const needsRow = rows.has(row, field.HAS_NAME) || (state !== "finished" && state !== "cancelled");
-  restate(group, row, needsRow ? state : "free", context.wallMs);
+  const position = positionOf(group, row);
+  if (state !== reached && position >= 0)
+    addSpan(homeOf(group, row), "cancelled", rangeOf(position));
+  if (state !== "finished" && state !== "discarded") group.countEnded("cancelled", 1);
+  const isInSpans = state === "finished" || state === "cancelled";
+  if (!isInSpans) restate(group, row, state, context.wallMs);
+  else if (!group.isQueue && !rows.has(row, field.HAS_NAME)) restate(group, row, "free", 0);
+  else restate(group, row, state, context.wallMs, attempts);
+}
+
+/** Points a job that has just finished at its outcome, which has its result. */
+export function storeOutcome(group: Group, row: number): Place {
+  const { rows } = group;
+  expect(group, row, "finished");
+  // The same entry may reset the group.
+  return placing(group, row, ({ offset }) => {
+    if (rows.stateOf(row) === "finished") rows.set(row, field.OUTCOME, offset);
+  });
 }
 
 /** A reset makes the job run again from its record. */
 export function replay(group: Group, row: number): void {
   const { rows, context } = group;
-  if (rows.stateOf(row) === "queued" && !rows.has(row, field.HAS_FAILED)) return;
+  const hasHistory = rows.has(row, field.HAS_FAILED) || rows.has(row, field.IS_CANCELLING);
+  if (rows.stateOf(row) === "queued" && !hasHistory) return;
   restate(group, row, rows.has(row, field.HAS_NAME) ? "queued" : "free", context.wallMs);
 }
 
@@ -275,8 +369,13 @@ export function evict(group: Group, row: number): void {
 export function keepOutcome(group: Group, row: number): void {
   const state = group.rows.stateOf(row);
   const position = positionOf(group, row);
+  const home = homeOf(group, row);
+  // A new leader would otherwise learn only from this row that the cursor must pass over the record.
+  if (group.rows.has(row, field.IS_DIVERTED) && home.diverted.has(position)) {
+    group.context.changes.span(home, { kind: "diverted", isAdded: true, ...rangeOf(position) });
+  }
   if (position < 0 || state === "queued" || state === "finished" || state === "cancelled") return;
-  addSpan(homeOf(group, row), "forgotten", rangeOf(position));
+  addSpan(home, "forgotten", rangeOf(position));
 }
 
 /** Frees a row whose job no lookup of this group can ask about, except by its offset or through another row. */
@@ -397,22 +496,29 @@ function setReceipt(
   rows.setEntry(row, entry);
 }
 
-function rowFor(lane: Lane): number {
-  const row = rowOfHead(lane);
+/** The row of the lane's job at `position`, which is made if necessary. */
+export function rowFor(lane: Lane, position: number = lane.from): number {
+  const { source, from, key } = lane;
+  const row = position === from ? rowOfHead(lane) : (source.rows.get(position) ?? NO_ROW);
   if (row !== NO_ROW) return row;
-  const { source, from: position, key } = lane;
   const { group, partition } = source;
   const keyHash = group.order === "key" && key >= 0 ? key : NO_KEY;
   return adopt(group, { partition, position, keyHash });
 }
 
-function restate(group: Group, row: number, state: RowState, timeMs: number): void {
+function restate(
+  group: Group,
+  row: number,
+  state: RowState,
+  timeMs: number,
+  attempts?: Attempts,
+): void {
   const { rows, context } = group;
   if (state === "free") indexAll(group, row, -1);
   else indexState(group, row, -1);
   if (state === "free") context.table.unplaced.delete(row);
   if (context.table.errors.size > 0) context.table.errors.delete(row);
-  rows.restate(row, group.id, state, timeMs);
+  rows.restate(row, group.id, state, timeMs, attempts);
   if (state !== "free") indexState(group, row, 1);
   mark(group, row, state === "dead" ? REWRITTEN : RESTATED);
 }
@@ -439,12 +545,17 @@ function placeRecord(first: Group, row: number): Place {
     // The same entry may have given the ids to another group.
     const group = context.groupOf(row);
     // An offset breaks ties in heaps, so it must not change while the row is in one.
-    const isInHeap = !rows.has(row, field.HAS_ID) || !isUnfinished(rows.stateOf(row));
-    if (isInHeap) indexState(group, row, -1);
+    const hasTenant = rows.get(row, field.TENANT) !== 0;
+    const isReindexed =
+      hasTenant || !rows.has(row, field.HAS_ID) || !isUnfinished(rows.stateOf(row));
+    if (isReindexed) indexState(group, row, -1);
     rows.set(row, field.OFFSET, placement.offset);
     setReceipt(group, row, placement);
     indexOffset(group, row, 1);
-    if (isInHeap) indexState(group, row, 1);
+    if (isReindexed) indexState(group, row, 1);
+    if (!hasTurns(group) || !hasTenant) return;
+    const { queuedForTenants, replayedTo } = homeOf(group, row);
+    divertEarly(group, row, queuedForTenants === 1 && replayedTo === 0);
   });
 }
 
@@ -474,13 +585,19 @@ function expect({ rows }: Group, row: number, state: RowState): void {
 }
 
 /** Ends the queued jobs in [`from`, `to`) that have a row. */
-export function endQueued(source: Source, from: number, to: number, state: EndedState): void {
+export function endQueued(
+  source: Source,
+  from: number,
+  to: number,
+  state: EndedState,
+  attempts?: Attempts,
+): void {
   const { group } = source;
   if (source.rows.size === 0) return;
   for (const row of source.rows.values(from, to)) {
     const before = group.rows.stateOf(row);
     if (before === "queued" || (before === "deleted" && state === "finished")) {
-      end(group, row, state);
+      end(group, row, state, attempts);
     }
   }
 }

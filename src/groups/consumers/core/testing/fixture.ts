@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { JOB_ID_HEADER } from "#base";
 import type { ConsumerOrder, WorkOutcome } from "#base";
-import { withoutCancelled } from "../cancel.ts";
+import { withoutHidden } from "../cancel.ts";
 import { Offer } from "../choose-leases.ts";
 import type { Offered, Poll } from "../choose-leases.ts";
 import { emptyState, replay } from "../codec.ts";
@@ -139,7 +139,7 @@ export class Fixture {
     this.partitions[partition] ?? this.letters;
 
   readonly visible = (source: Source): SourceRecords =>
-    withoutCancelled(this.recordsOf(source), source);
+    withoutHidden(this.recordsOf(source), source);
 
   begin(): void {
     const { nowMs, manualMs } = this;
@@ -150,7 +150,7 @@ export class Fixture {
   commit(): StateEntry {
     const { context } = this.core;
     for (const [row, error] of context.table.errors) {
-      transitions.storeError(context.groupOf(row), row, this.errors.push(error) - 1);
+      transitions.storeError(context.groupOf(row), row, this.errors.push(error.text) - 1);
     }
     context.table.errors.clear();
     const { bytes } = context.changes;

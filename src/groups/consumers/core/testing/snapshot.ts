@@ -15,6 +15,7 @@ import {
 } from "../table/queries.ts";
 import * as field from "../table/rows.ts";
 import { isHeld, NO_ROW } from "../table/rows.ts";
+import { TENANT_ROWS, tenantOf } from "../tenants.ts";
 
 function rowsOf({ id, rows }: Group): number[] {
   return Array.from({ length: rows.end }, (_, row) => row).filter(
@@ -36,8 +37,10 @@ export function checkIndexes(context: Context): void {
   const pointers = (row: number): number =>
     Number(rows.get(row, field.ERROR) >= 0) + Number(copyOf(context.groupOf(row), row) >= 0);
   assert.equal(rows.size, all.length, "each row has a group");
-  assert.equal(table.byTopic.total, all.length - evictable, "the other rows count for a topic");
-  assert.equal(table.byOwner.total, all.length - evictable, "the other rows count for an owner");
+  const charged =
+    all.length - evictable + TENANT_ROWS * sum(groups.values(), ({ tenants }) => tenants.size);
+  assert.equal(table.byTopic.total, charged, "the other rows count for a topic");
+  assert.equal(table.byOwner.total, charged, "the other rows count for an owner");
   assert.equal(table.heldRecords, sum(all, pointers), "errors and copies are counted");
   assert.equal(table.unplaced.size, 0, "each row has received its offset");
   assert.equal(spans.total, sum(sources, spanCountOf), "spans are counted");
@@ -66,6 +69,24 @@ function checkGroup(group: Group): number {
   }
   const heaps = [group.retryingRows, group.postponedRows];
   for (const { due, redriven } of partitions) heaps.push(due, redriven);
+  for (const [id, { turns, counts, leaseCount }] of group.tenants) {
+    for (const turn of turns)
+      heaps.push(...[turn?.waiting, turn?.due].flatMap((heap) => heap ?? []));
+    const own = all.filter(
+      (row) => rows.get(row, field.TENANT) === id && field.isUnfinished(rows.stateOf(row)),
+    );
+    const delayed = sum(
+      own,
+      (row) => rows.stateOf(row) === "delayed" || group.postponedRows.has(row),
+    );
+    const retrying = sum(own, (row) => rows.stateOf(row) === "retrying");
+    assert.deepEqual(counts, { all: own.length, delayed, retrying }, "a tenant's jobs are counted");
+    const leased = sum(
+      lanes,
+      ({ tenant, lease }) => tenant?.counts === counts && lease !== undefined,
+    );
+    assert.equal(leaseCount, leased, "a tenant's leases are counted");
+  }
   const evictable = [endedRows, deadRows, followedRows];
   const isPlaced = (row: number): boolean => rows.get(row, field.OFFSET) >= 0;
   const hasLetter = (row: number): boolean =>
@@ -105,7 +126,10 @@ function checkRow(group: Group, row: number): void {
   }
   assert.equal(group.deadRows.has(row), state === "dead");
   assert.equal(group.endedRows.has(row), state !== "dead" && !field.isUnfinished(state));
-  const isNeeded = rows.has(row, field.HAS_ID) || rows.has(row, field.HAS_FAILED);
+  const isNeeded = [field.HAS_ID, field.HAS_FAILED, field.IS_CANCELLING].some((flag) =>
+    rows.has(row, flag),
+  );
+  assert.equal(group.context.table.cancelling.has(row), rows.has(row, field.IS_CANCELLING));
   assert.equal(group.followedRows.has(row), state === "queued" && !isNeeded);
 }
 
@@ -114,7 +138,9 @@ function checkHeld(group: Group, row: number): boolean {
   const { rows, context } = group;
   const { due, redriven } = homeOf(group, row);
   const isAsleep = group.retryingRows.has(row) || group.postponedRows.has(row);
-  const isInHeap = isAsleep || due.has(row) || redriven.has(row);
+  const turn = tenantOf(group, row)?.turns[rows.get(row, field.PARTITION)];
+  const isInHeap =
+    isAsleep || [due, redriven, turn?.waiting, turn?.due].some((heap) => heap?.has(row));
   const isFirst = isFirstOfKey(group, row);
   assert.equal(sourceOf(group, row).held.get(offsetOf(group, row)), row);
   assert.equal(isInHeap, isFirst && !laneOfRow(group, row), "a key's first held job is scheduled");
@@ -162,11 +188,14 @@ function snapshotOfGroup(group: Group): unknown {
   return {
     value: { name, order, epoch, isPaused, ownsIds, isQueue, isRetired },
     forgotten: [group.forgottenAddedMs, group.forgottenIndex],
+    totals: { ...group.totals },
     rows: rowsOf(group).map((row) => `${row} ${Buffer.from(rows.encode(row)).toString("hex")}`),
     revived: new Map([...group.revived].map(([id, jobs]) => [id, new Set(jobs)])),
     sources: group.sources.map((source) => ({
       value: [source.cursor, source.skipped, source.deadBelow, source.lettersTopicId],
-      spans: kindsOf(source).map((kind) => spansOf(source, kind).within()),
+      spans: kindsOf(source).map((kind) =>
+        spansOf(source, kind).within(kind === "diverted" ? source.cursor : 0),
+      ),
       lanes: [...source.lanes.values()].filter(isStored).map(textOfLane).sort(),
     })),
   };

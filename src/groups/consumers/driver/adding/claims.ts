@@ -2,11 +2,13 @@
  * Decides about job ids, and plans the row changes that accompany a record (see `../delays/plans.ts`). A plan can still
  * be rejected, so a row changes only when its record is added to the entry (`Attachment.onAdded`).
  */
-import { encodeReceipt, JOB_ID_HEADER, ProglogError, TENANT_HEADER } from "#base";
-import type { RecordInput, ScheduleChange, ScheduleResult, TopicState } from "#base";
+import { encodeReceipt, ProglogError } from "#base";
+import type { ScheduleChange, ScheduleResult, TopicState } from "#base";
 import {
   field,
   hasRoomForRows,
+  isRunning,
+  isUnfinished,
   newestWith,
   NO_ROW,
   positionOf,
@@ -26,6 +28,8 @@ import {
   receiptOf,
   ticketOfToken,
 } from "./tickets.ts";
+import { hashOfTenant, tenantHashIn, tenantIn } from "./job-headers.ts";
+import { identityOf, type Identity } from "../outcomes/outcomes.ts";
 
 /** Added to the age of a retry, for its time in transit and for differences between the clocks of leaders. */
 const RETRY_MARGIN_MS = 2_000;
@@ -72,6 +76,8 @@ export class Claim implements JobName {
   readonly #draft: Draft;
   readonly #draftKey: string;
   readonly #hasToken: boolean;
+  #change: ScheduleChange = {};
+  #replaced: Job | undefined;
 
   constructor(
     groups: ActiveGroups,
@@ -99,13 +105,15 @@ export class Claim implements JobName {
     return job && this.#resultOf(job, false);
   }
 
-  /** The unfinished job that has the id. */
-  holder(_change: ScheduleChange): PlannedResult | undefined {
+  /** The unfinished job that has the id, unless the change replaces it. */
+  holder(change: ScheduleChange): PlannedResult | undefined {
     const { added, ending } = this.#draft;
     const job =
       added.get(this.#draftKey) ??
       this.#jobIn(this.#groups.upkeep.holderOf(this.#owner, this.key, (row) => ending.has(row)));
-    return job && this.#resultOf(job, true);
+    this.#change = change;
+    if (change.replace === true) this.#replaced = job;
+    return job && change.replace !== true ? this.#resultOf(job, true) : undefined;
   }
 
   /** Throws if an attempt since `firstAttemptMs` may have added a job whose row has been removed. */
@@ -129,15 +137,41 @@ export class Claim implements JobName {
     const owner = this.#owner;
     const { added, counts, ending } = this.#draft;
     const count = (counts.get(owner.topicId) ?? 0) + 1;
-    // A job that adds its own successor needs no more room than it frees.
-    const replaces = count === 1 && ending.size > 0 && ending.has(newestWith(owner, key));
+    // A job that adds or gets a successor needs no more room than it frees.
+    const replaces =
+      count === 1 &&
+      (this.#replaced !== undefined || (ending.size > 0 && ending.has(newestWith(owner, key))));
     if (!replaces && !hasRoomForRows(owner, count)) throw tableFull(owner, "a new jobId");
     counts.set(owner.topicId, count);
     const job = { key, ticket, atMs, wasDelayed: stored.index !== undefined };
     added.set(this.#draftKey, job);
-    const naming = { key, ticket, hasId: true, hasToken: this.#hasToken };
-    withRow(owner, stored, partition, () => transitions.add(owner, naming, nowMs));
+    const tenant = this.#change.tenant ?? tenantIn(this.#change.record);
+    const naming = {
+      key,
+      ticket,
+      hasId: true,
+      hasToken: this.#hasToken,
+      tenant: hashOfTenant(tenant),
+    };
+    withRow(owner, stored, partition, () => {
+      if (this.#replaced !== undefined) this.#cancel(rowNamed(owner, this.#replaced), tenant);
+      return transitions.add(owner, naming, nowMs);
+    });
     return this.#resultOf(job, false);
+  }
+
+  /** Cancels the replaced job, unless it is running. Jobs with one id take turns, so the new one then waits for it. */
+  #cancel(row: number, tenant: string): void {
+    const owner = this.#owner;
+    const { rows } = owner;
+    if (row === NO_ROW || !isUnfinished(rows.stateOf(row)) || isRunning(owner, row)) return;
+    transitions.requestCancel(owner, row);
+    if (rows.stateOf(row) !== "delayed") return;
+    // The pending record is not read. Its successor's key lets an erasure find the outcome.
+    const { jobId: id = "", record = { value: null } } = this.#change;
+    const isSame = rows.get(row, field.TENANT) === hashOfTenant(tenant);
+    const job: Identity = { ...identityOf(record), id, tenant: isSame ? tenant : "" };
+    this.#groups.outcomes.expect(owner, row, job);
   }
 
   #jobIn(row: number): Job | undefined {
@@ -178,6 +212,25 @@ function withRow(owner: Group, stored: Attachment, partition: number, rowOf: () 
   stored.onPlaced = (placement) => place?.(placement);
 }
 
+/** Gives a job without an id a row if it has a tenant, so that it need not wait for the cursor. */
+export function withTenantRow(
+  groups: ActiveGroups,
+  topic: { readonly source: Topic; readonly owner: string },
+  stored: Attachment,
+): Attachment {
+  const tenant = tenantHashIn(stored.record);
+  if (tenant === 0) return stored;
+  const owner = groups.claimIds(topic.source, topic.owner);
+  const job = { partition: stored.partition, keyHash: keyHashOf(stored.record.key), tenant };
+  let place: transitions.Place | undefined;
+  stored.onAdded = () => {
+    // Without room, the cursor finds the job.
+    if (hasRoomForRows(owner, 1)) place = transitions.appendForTenant(owner, job);
+  };
+  stored.onPlaced = (placement) => place?.(placement);
+  return stored;
+}
+
 export function placementOf(group: Group, row: number): Placement {
   const { rows } = group;
   return {
@@ -186,21 +239,6 @@ export function placementOf(group: Group, row: number): Placement {
     timestampMs: rows.get(row, field.TIMESTAMP_MS),
     entry: rows.entryOf(row),
   };
-}
-
-export function withJobHeaders(
-  record: RecordInput,
-  { jobId, tenant }: ScheduleChange,
-): RecordInput {
-  if ((jobId ?? tenant) === undefined) return record;
-  const { key, value, timestampMs } = record;
-  const headers = (record.headers ?? []).filter(
-    (header) =>
-      header.key !== JOB_ID_HEADER && (tenant === undefined || header.key !== TENANT_HEADER),
-  );
-  if (tenant !== undefined) headers.push({ key: TENANT_HEADER, value: Buffer.from(tenant) });
-  if (jobId !== undefined) headers.push({ key: JOB_ID_HEADER, value: Buffer.from(jobId) });
-  return { key, value, timestampMs, headers };
 }
 
 export function locatedAt(topic: Topic, placement: Placement): Located {

@@ -34,7 +34,7 @@ export type Resolved =
       /** Cheaply checks whether the job may no longer be pending. */
       readonly mayHaveChanged: () => boolean;
     }
-  | { readonly kind: "cancelled" }
+  | { readonly kind: "cancelled"; readonly endedAtMs?: number }
   | { readonly kind: "unknown" };
 
 export interface PendingJob {
@@ -172,7 +172,8 @@ function byName(groups: ActiveGroups, topicId: number, name: JobName): Resolved 
     const keyHash = rows.get(row, field.KEY_HASH);
     return { kind: "position", partition, offset, keyHash, receipt: encodeReceipt(entry) };
   }
-  if (rows.stateOf(row) !== "delayed") return CANCELLED;
+  if (rows.stateOf(row) !== "delayed")
+    return { kind: "cancelled", endedAtMs: rows.get(row, field.TIME_MS) };
   const mayHaveChanged = (): boolean =>
     !groups.hasTopic(owner) || byName(groups, topicId, name)?.kind !== "pending";
   return {

@@ -3,11 +3,12 @@
  * Together with the hash of that id, it names a job that has no offset yet. Applications store these names in receipts,
  * so their format must not change.
  */
-import { decodeReceipt, describeValue, invalid, JOB_ID_HEADER, randomId } from "#base";
+import { decodeReceipt, describeValue, invalid, randomId } from "#base";
 import type { EntryId, Random } from "#base";
 import { keyOf } from "../delays/stored.ts";
 import type { Pending, Terms } from "../delays/stored.ts";
 import type { JobName } from "#groups/consumers/core";
+import { jobIdIn } from "./job-headers.ts";
 
 export type { JobName };
 
@@ -100,7 +101,5 @@ export function nameOfPending(key: Uint8Array, { id, ticket = 0 }: Terms): JobNa
 
 /** The `jobId` of a pending record. A header that the client has set itself does not count. */
 export function jobIdOf({ terms, record }: Pending): string | undefined {
-  if (nameInPendingId(terms.id) === undefined) return undefined;
-  const value = record.headers?.findLast(({ key }) => key === JOB_ID_HEADER)?.value;
-  return value ? Buffer.from(value).toString() : undefined;
+  return (nameInPendingId(terms.id) && jobIdIn(record)) || undefined;
 }

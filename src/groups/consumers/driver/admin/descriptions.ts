@@ -85,7 +85,7 @@ export function progressIn(
 }
 
 /**
- * A backlog counts everything after the reported cursor, so that cursor must be beyond the cancelled records. It also
+ * A backlog counts everything after the reported cursor, so that cursor must be beyond the hidden records. It also
  * counts the uncommitted records from `end` on, so those are left out here even if they are already leased.
  */
 function unfinishedIn(
@@ -95,8 +95,8 @@ function unfinishedIn(
 ): Pick<GroupProgress, "cursor" | "pendingRecords" | "pendingRecordBytes"> {
   const uncommitted = Math.min(source.pending, Math.max(0, source.cursor - end));
   const readTo = source.cursor - uncommitted;
-  const cursor = Math.max(readTo, source.cancelled.end);
-  const unread = cursor - readTo - source.cancelled.sizeIn(readTo, cursor);
+  const cursor = Math.max(readTo, source.hidden.end);
+  const unread = cursor - readTo - source.hidden.sizeIn(readTo, cursor);
   const pendingRecordBytes = (): number | undefined => sizes.averageBytes(source, cursor);
   return {
     cursor,
@@ -146,7 +146,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     const source = group.partitions[partition];
     skippedRecords += Math.max(0, lowestOffset - (source?.cursor ?? 0));
     if (source !== undefined) {
-      skippedRecords -= source.cancelled.sizeIn(source.cursor, lowestOffset);
+      skippedRecords -= source.hidden.sizeIn(source.cursor, lowestOffset);
     }
   }
   const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
@@ -220,14 +220,16 @@ export function descriptionOf(
   const lanes = shown.slice(0, lanesMax).map(({ lane, row }) => {
     return {
       ...lane,
-      error: row === NO_ROW ? "" : (groups.held.peek(groups.held.errorOf(group, row)) ?? ""),
+      error: row === NO_ROW ? "" : (groups.held.peek(groups.held.errorOf(group, row))?.text ?? ""),
     };
   });
   const { retrying, postponed } = group.heldCounts;
   const sleepingCount =
     retrying +
     postponed -
-    inLanes.filter(({ row }) => row !== NO_ROW && group.rows.stateOf(row) !== "redriven").length;
+    inLanes.filter(
+      ({ row }) => row !== NO_ROW && ["retrying", "postponed"].includes(group.rows.stateOf(row)),
+    ).length;
   const omittedLanes = inLanes.length + sleepingCount - lanes.length;
   const letters = lettersOf(topics, group);
   // A client that lists dead letters skips a settled range by continuing at its end.
@@ -268,14 +270,14 @@ function lagIn(topics: Topics, source: Source | undefined, log: PartitionReader)
   const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
   const inLanes = (source?.pending ?? 0) - (source?.heldLaneCount ?? 0);
   const pending = Math.min(inLanes, cursor - lowestOffset) + (source?.held.size ?? 0);
-  if (source === undefined || source.cancelled.end <= cursor) {
+  if (source === undefined || source.hidden.end <= cursor) {
     return topics.countRecords(log, cursor) + pending;
   }
-  const from = Math.min(source.cancelled.skip(cursor), log.highWatermark);
+  const from = Math.min(source.hidden.skip(cursor), log.highWatermark);
   const unread = topics.countRecords(log, from);
   // Compaction may have removed cancelled records, which are then subtracted twice. That must not make the lag 0.
   const least = log.isCompacted === true || log.hasHiddenOffsets === true ? Math.min(1, unread) : 0;
-  return Math.max(least, unread - source.cancelled.sizeIn(from, log.stableOffset)) + pending;
+  return Math.max(least, unread - source.hidden.sizeIn(from, log.stableOffset)) + pending;
 }
 
 export function deadRecordsOf(topics: Topics, group: Group): number {
@@ -290,7 +292,7 @@ function wallMsOf({ context }: Group, nowMs: number): number {
   return context.hasManualClock ? context.wallMs : context.wallMs + nowMs - context.nowMs;
 }
 
-function workersOf(groups: ActiveGroups, group: Group): string[] {
+export function workersOf(groups: ActiveGroups, group: Group): string[] {
   const polling = Array.from(groups.polls.of(group), ({ poll }) => poll.worker);
   const recent = groups.peek(group)?.workers.keys() ?? [];
   const workers = new Set([...group.holders.keys(), ...polling, ...recent]);

@@ -37,6 +37,7 @@ import { settle, untilRevived } from "../dead-letters/redrives.ts";
 import { descriptionOf, progressIn, summaryOf, topicOf } from "./descriptions.ts";
 import { checkOrder, checkRange } from "../request.ts";
 import * as limits from "../limits.ts";
+import { NO_ERROR } from "../held/held-records.ts";
 
 const RETRIED_ROWS_MAX = 32_768;
 
@@ -116,7 +117,7 @@ export class OperatorTable implements ConsumerTable {
     const stored = lanes.map((position) => {
       const source = group && sourceAt(group, position);
       const row = source?.held.get(position.offset) ?? source?.rows.get(position.offset);
-      return group === undefined || row === undefined ? "" : held.errorOf(group, row);
+      return group === undefined || row === undefined ? NO_ERROR : held.errorOf(group, row);
     });
     // Describing a group must succeed even if the disk or the archive is failing.
     const untilMs = deps.clock.monotonic() + limits.laneKeysWaitMsMax;
@@ -124,8 +125,8 @@ export class OperatorTable implements ConsumerTable {
     for (const error of stored) {
       const leftMs = untilMs - deps.clock.monotonic();
       errors.push(
-        held.peek(error) ??
-          (leftMs > 0 ? await within(deps.clock, leftMs, held.read(error, sender)) : "") ??
+        held.peek(error)?.text ??
+          (leftMs > 0 ? (await within(deps.clock, leftMs, held.read(error, sender)))?.text : "") ??
           "",
       );
     }
@@ -231,7 +232,8 @@ export class OperatorTable implements ConsumerTable {
     const head = headAt(group, position);
     const row = typeof head === "number" ? head : rowOfHead(head);
     const { held } = this.#groups;
-    const before = row === NO_ROW ? "" : await held.read(held.errorOf(group, row), group.owner);
+    const before =
+      row === NO_ROW ? "" : (await held.read(held.errorOf(group, row), group.owner)).text;
     // Prepare the dead-letter topic and load the record into the cache first. The dead letter can then be written in
     // the same entry that marks the record as skipped.
     await this.#groups.deadTopics.prepare(group);

@@ -23,6 +23,8 @@ import * as limits from "../limits.ts";
 import type { PartitionReader } from "#server/service";
 import { lettersOf } from "./dead-topics.ts";
 import { keyHashOf } from "./redrives.ts";
+import { NO_ERROR } from "../held/held-records.ts";
+import { identityOf } from "../outcomes/outcomes.ts";
 
 /**
  * Adds the group's unwritten dead letters to the entry. Returns the cost, in steps of the work budget. Dead letters
@@ -44,11 +46,11 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   for (let lane = next(group.doomed.first); lane !== undefined;) {
     const row = rowOfHead(lane);
     if (active.letterError?.lane !== lane || active.letterError.offset !== lane.from) {
-      const text = row === NO_ROW ? "" : records.errorOf(groups.held.errorOf(group, row));
-      if (text === undefined) break;
-      active.letterError = { lane, offset: lane.from, text };
+      const error = row === NO_ROW ? NO_ERROR : records.errorOf(groups.held.errorOf(group, row));
+      if (error === undefined) break;
+      active.letterError = { lane, offset: lane.from, error };
     }
-    const error = active.letterError.text;
+    const { error } = active.letterError;
     const found = records.of(lane.source).recordAt(lane.from, "front");
     if (found === undefined) break;
     if (found.kind === "unreadable" && !isLasting(found.error)) {
@@ -67,8 +69,13 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
     }
     if (letter !== undefined) {
       useLetters(group, (lettersOf(groups.deps.topics, group) as PartitionReader).topicId);
+      const dead = transitions.rowFor(lane);
       letter.onPlaced = transitions.die(lane, keyHashOf(letter.record.key));
       entry.add(letters);
+      if (group.outcomesTopicId !== 0) {
+        const job = found.kind === "record" ? identityOf(found.record) : undefined;
+        groups.outcomes.add(entry, group, dead, { job, errorMessage: error.message });
+      }
     }
     active.letterError = undefined;
     const following = lane.next;

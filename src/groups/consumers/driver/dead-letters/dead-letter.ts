@@ -2,7 +2,7 @@
 import { deadTopicOf, type ProglogError, recordSize } from "#base";
 import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
-import type { Found, Lane } from "#groups/consumers/core";
+import type { Found, Group, JobError, Lane } from "#groups/consumers/core";
 import type { RecordPosition } from "../held/record-position.ts";
 import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -16,6 +16,8 @@ const HEADER = {
   group: "proglog-group",
   attempts: "proglog-attempts",
   error: "proglog-error",
+  /** Only if it differs from the error. */
+  message: "proglog-error-message",
   /** Releases up to 0.9.0 wrote this header. A new letter drops it. */
   trail: "proglog-trail",
   /** Why the letter lacks the value and the headers of the record. */
@@ -30,7 +32,6 @@ const ORIGIN_HEADERS: ReadonlySet<string> = new Set([
 ]);
 const TOO_LARGE = "the record and its origin are too large for one record";
 
-const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
 /**
@@ -40,7 +41,7 @@ const decoder = new TextDecoder();
 export function deadLetterOf(
   lane: Lane,
   found: Exclude<Found, { kind: "gone" }>,
-  error: string,
+  error: JobError,
 ): RecordInput {
   const { group, partition } = lane.source;
   const record = found.kind === "unreadable" ? undefined : found.record;
@@ -48,17 +49,16 @@ export function deadLetterOf(
   const timestampMs = Math.max(0, record?.timestampMs ?? 0);
   const isLetter = partition === DEAD_LETTERS;
   const earlier = isLetter ? headers.filter(({ key }) => ORIGIN_HEADERS.has(key)) : [];
-  const origin = [
-    header(HEADER.topic, isLetter ? deadTopicOf(group) : group.topic),
-    header(HEADER.topicEpoch, isLetter ? lane.source.lettersTopicId : group.topicId),
-    header(HEADER.partition, isLetter ? 0 : partition),
-    header(HEADER.offset, lane.from),
-  ];
+  const from = isLetter
+    ? { topic: deadTopicOf(group), topicId: lane.source.lettersTopicId }
+    : group;
+  const origin = originHeaders(from, { partition: isLetter ? 0 : partition, offset: lane.from });
   const own = [
     ...(isOrigin(earlier) ? earlier : origin),
     header(HEADER.group, group.name),
     header(HEADER.attempts, lane.failures + lane.expiries),
-    header(HEADER.error, error),
+    header(HEADER.error, error.text),
+    ...(error.message === error.text ? [] : [header(HEADER.message, error.message)]),
   ];
   if (found.kind === "record") {
     const all = [...headers.filter(({ key }) => !OWN_HEADERS.has(key)), ...own];
@@ -68,6 +68,19 @@ export function deadLetterOf(
   own.push(header(HEADER.omitted, whyOmitted(found).slice(0, baseLimits.errorTextCharsMax)));
   const isKeyKept = key !== null && key.length <= limits.unfitKeyBytesMax;
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
+}
+
+export function originHeaders(
+  { topic, topicId }: Pick<Group, "topic" | "topicId">,
+  position?: Omit<RecordPosition, "topicId">,
+): RecordHeader[] {
+  const headers = [header(HEADER.topic, topic), header(HEADER.topicEpoch, topicId)];
+  if (position === undefined) return headers;
+  headers.push(
+    header(HEADER.partition, position.partition),
+    header(HEADER.offset, position.offset),
+  );
+  return headers;
 }
 
 export interface LetterOrigin extends RecordPosition {
@@ -98,11 +111,14 @@ export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
 export function failureOfLetter(headers: readonly RecordHeader[]): {
   readonly attempts: number;
   readonly error: string;
+  readonly errorMessage: string;
 } {
   const attempts = textOf(headers, HEADER.attempts);
+  const hasMessage = headers.some(({ key }) => key === HEADER.message);
   return {
     attempts: /^\d{1,9}$/.test(attempts) ? Number(attempts) : 0,
     error: textOf(headers, HEADER.error),
+    errorMessage: textOf(headers, hasMessage ? HEADER.message : HEADER.error),
   };
 }
 
@@ -147,7 +163,7 @@ function whyOmitted(found: Exclude<Found, { kind: "gone" }>): string {
 }
 
 function header(key: string, value: string | number): RecordHeader {
-  return { key, value: encoder.encode(String(value)) };
+  return { key, value: Buffer.from(String(value)) };
 }
 
 /**

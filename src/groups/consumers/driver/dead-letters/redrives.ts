@@ -1,5 +1,5 @@
 /** Redrives and discards dead letters for operators and for single jobs. */
-import { hashBytes, JOB_ID_HEADER, ProglogError, reported } from "#base";
+import { hashBytes, ProglogError, reported } from "#base";
 import type { ChangeGroupResponse, GroupRange, LeasedRecord } from "#base";
 import { NO_KEY, reviveWanted, settleLetters } from "#groups/consumers/core";
 import type { Group, LetterClaims } from "#groups/consumers/core";
@@ -15,6 +15,7 @@ import { ticketOfPosition } from "../adding/tickets.ts";
 import { countOutside } from "../jobs/record-counts.ts";
 import * as consumerLimits from "../../core/limits.ts";
 import * as limits from "../limits.ts";
+import { jobIdIn, tenantHashIn } from "../adding/job-headers.ts";
 
 /** The jobs that join the queue in one entry. */
 const REVIVED_JOBS_MAX = 4_096;
@@ -101,10 +102,10 @@ export function claimsOf(topics: Topics, group: Group, letter: LeasedRecord): Le
   const { offset, key, headers, timestampMs } = letter;
   const origin = originOfLetter(headers);
   const isOwn = origin.topicId === group.topicId;
-  const id = headers.findLast((header) => header.key === JOB_ID_HEADER)?.value;
-  const naming = id?.length
+  const id = jobIdIn(letter);
+  const naming = id
     ? {
-        key: keyOf(Buffer.from(id).toString()),
+        key: keyOf(id),
         ticket: ticketOfPosition(origin),
         hasId: true,
         hasToken: false,
@@ -117,6 +118,7 @@ export function claimsOf(topics: Topics, group: Group, letter: LeasedRecord): Le
     partition: origin.partition,
     position: isOwn ? origin.offset : -1,
     keyHash: keyHashOf(key),
+    tenant: tenantHashIn(letter),
     naming: isErased ? undefined : naming,
     timestampMs,
     entry: topics.committedEntry(),

@@ -38,9 +38,11 @@ import {
   pendingIdOfJob,
   type PlannedResult,
   type Topic,
-  withJobHeaders,
+  withTenantRow,
 } from "../adding/claims.ts";
 import { field, NO_ROW, transitions } from "#groups/consumers/core";
+
+import { withJobHeaders } from "../adding/job-headers.ts";
 
 /** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
 const LONGEST_MARKER = new Uint8Array(288);
@@ -366,6 +368,7 @@ function releaseOf(
     topic.report(caught);
     return again(nowMs + limits.cronRetryMs, { problem: caught.message });
   }
+  withTenantRow(context.groups, topic, released);
   if (overlap === "allow") return [released, ...again(nextMs)];
   const checked = checkOverlap(context.groups.core, topic, terms);
   if (checked.problem !== undefined) return again(nextMs, checked);

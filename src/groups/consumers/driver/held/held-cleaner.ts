@@ -86,7 +86,7 @@ export class HeldCleaner {
     this.#mustClean ||= this.#groupIds.some((id) => !core.context.groups.has(id));
     this.#groupIds = groups.map(({ id }) => id);
     for (const group of held.isWritable ? groups : []) {
-      if (group.heldCounts.retrying + group.heldCounts.postponed === 0) continue;
+      if (group.partitions.every((source) => source.held.size === 0)) continue;
       // An unreadable record must not hold up the other partitions, or the cleaning.
       for (const source of group.partitions) await this.#copyOldJobs(source).catch(failureOf);
     }

@@ -6,7 +6,7 @@
 import { HELD_TOPIC, isInternalName, ProglogError } from "#base";
 import type { LeasedRecord, RecordInput, Sharer } from "#base";
 import { copyOf, field, offsetOf, sourceOf, transitions } from "#groups/consumers/core";
-import type { Context, Found, Group } from "#groups/consumers/core";
+import type { Context, Found, Group, JobError } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { Attachment, Attachments } from "../attachments.ts";
@@ -26,6 +26,8 @@ export interface ErrorPointer {
   readonly offset: number;
   readonly key: Uint8Array;
 }
+
+export const NO_ERROR: JobError = { text: "", message: "" };
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -83,7 +85,7 @@ export class HeldRecords {
   storeErrors(entry: Attachments): void {
     const { table, changes } = this.#context;
     const endBytes = 2 * changes.attachedBytes + EXTRA_ERROR_BYTES_MAX;
-    for (const [row, text] of table.errors) {
+    for (const [row, { text, message }] of table.errors) {
       if (changes.attachedBytes >= endBytes) return;
       table.errors.delete(row);
       const group = this.#context.groupOf(row);
@@ -91,30 +93,31 @@ export class HeldRecords {
         text !== "" &&
         this.isWritable &&
         !isErasedIn(this.#deps.topics, sourceOf(group, row), offsetOf(group, row));
-      const record = { key: keyOfRow(group, row), value: Buffer.from(text) };
+      const headers = message === text ? [] : [{ key: "message", value: Buffer.from(message) }];
+      const record = { key: keyOfRow(group, row), value: Buffer.from(text), headers };
       transitions.storeError(group, row, isKept ? this.add(entry, this.attachmentOf(record)) : -1);
     }
   }
 
   /** The row's latest error, or where to read it. */
-  errorOf(group: Group, row: number): string | ErrorPointer {
-    if (isErasedIn(this.#deps.topics, sourceOf(group, row), offsetOf(group, row))) return "";
+  errorOf(group: Group, row: number): JobError | ErrorPointer {
+    if (isErasedIn(this.#deps.topics, sourceOf(group, row), offsetOf(group, row))) return NO_ERROR;
     const offset = group.rows.get(row, field.ERROR);
     const pending = this.#context.table.errors.get(row);
-    return pending ?? (offset < 0 ? "" : { offset, key: keyOfRow(group, row) });
+    return pending ?? (offset < 0 ? NO_ERROR : { offset, key: keyOfRow(group, row) });
   }
 
   /** Returns undefined if the error is not in memory. */
-  peek(error: string | ErrorPointer): string | undefined {
+  peek(error: JobError | ErrorPointer): JobError | undefined {
     const { log } = this;
-    if (typeof error === "string") return error;
-    if (log === undefined || !isStored(log, error.offset)) return "";
+    if ("text" in error) return error;
+    if (log === undefined || !isStored(log, error.offset)) return NO_ERROR;
     const found = this.#cache.peek(log, error.offset)?.recordAt(error.offset);
-    return found && textOf(found, error.key);
+    return found && errorIn(found, error.key);
   }
 
   /** An error that cannot be read counts as empty, because the job's state does not depend on it. */
-  async read(error: string | ErrorPointer, sender: Sharer): Promise<string> {
+  async read(error: JobError | ErrorPointer, sender: Sharer): Promise<JobError> {
     const known = this.peek(error);
     if (known !== undefined) return known;
     const { offset, key } = error as ErrorPointer;
@@ -122,7 +125,7 @@ export class HeldRecords {
     const chunk = await readChunk(this.#cache, this.log as PartitionReader, offset, options).catch(
       failureOf,
     );
-    return chunk instanceof ProglogError ? "" : textOf(chunk?.recordAt(offset) ?? GONE, key);
+    return chunk instanceof ProglogError ? NO_ERROR : errorIn(chunk?.recordAt(offset) ?? GONE, key);
   }
 }
 
@@ -140,8 +143,11 @@ function recordIn(found: Found, key: Uint8Array): LeasedRecord | undefined {
   return record?.key && Buffer.compare(record.key, key) === 0 ? record : undefined;
 }
 
-export function textOf(found: Found, key: Uint8Array): string {
-  return decoder.decode(recordIn(found, key)?.value ?? undefined);
+export function errorIn(found: Found, key: Uint8Array): JobError {
+  const record = recordIn(found, key);
+  const text = decoder.decode(record?.value ?? undefined);
+  const message = record?.headers[0]?.value;
+  return { text, message: message ? decoder.decode(message) : text };
 }
 
 /** The job's key moves to the first header, and its term to the second. */

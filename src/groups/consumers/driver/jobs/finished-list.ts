@@ -18,8 +18,9 @@ import type { Bookmark, Rank } from "./finished-token.ts";
 import { shownBytes } from "./job-details.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobView } from "./job-lookup.ts";
-import type { JobCaller } from "./job-lookup.ts";
-import { jobIdIn, reportOf } from "./job-reference.ts";
+import type { Finding, JobCaller } from "./job-lookup.ts";
+import { jobIdIn } from "../adding/job-headers.ts";
+import { reportOf } from "./job-reference.ts";
 
 import * as limits from "./limits.ts";
 import { candidatesIn, PageBuilder } from "./page-builder.ts";
@@ -27,6 +28,10 @@ import type { Candidate, JobQuery } from "./page-builder.ts";
 import { readChunk } from "../read-chunk.ts";
 
 const SKIPPED_SPANS_OFFSETS = 65_536;
+
+interface Finished extends Candidate {
+  readonly finding: Finding;
+}
 
 /** The part of a partition that has not been listed yet. */
 interface Tail {
@@ -37,7 +42,7 @@ interface Tail {
   /** No unread record was appended later. */
   bound: Rank;
   /** The finished jobs that have been read, in ascending order. */
-  found: Candidate[];
+  found: Finished[];
   /** The batches of the latest window. Empty if the list has only this partition. */
   appends: (GroupRange & Rank)[];
   windowRecords: number;
@@ -98,11 +103,11 @@ export class FinishedList {
     });
   }
 
-  #add(log: PartitionReader, { record, isWhole }: Candidate): void {
-    const { offset, headers } = record;
+  #add(log: PartitionReader, { record, isWhole, finding }: Finished): void {
+    const { offset } = record;
     if (log.isErased(offset)) return;
     const position = { partition: log.partition, offset };
-    const status = reportOf({ state: "finished" }, position, jobIdIn(headers));
+    const status = reportOf(finding, position, jobIdIn(record));
     if (this.#page.matches(status.jobId, record)) this.#page.add(status, record, isWhole);
   }
 
@@ -185,22 +190,34 @@ export class FinishedList {
     tail.appends = [...appends, ...known];
   }
 
-  #finished(log: PartitionReader, candidates: readonly Candidate[]): Candidate[] {
+  #finished(log: PartitionReader, candidates: readonly Candidate[]): Finished[] {
     const view = new JobView(this.#host.groups, this.#key, this.#caller);
-    return candidates.filter(({ record: { offset }, keyHash }) => {
+    return candidates.flatMap((each) => {
       // The record has just been read, so the lookup needs no read.
-      const found = view.look({ log, offset, content: keyHash, isPassed: true });
-      return typeof found === "object" && found.state === "finished";
+      const finding = view.look({
+        log,
+        offset: each.record.offset,
+        content: each.keyHash,
+        isPassed: true,
+      });
+      return typeof finding === "object" && finding.state === "finished"
+        ? { ...each, finding }
+        : [];
     });
   }
 }
 
-/** The offsets below `end` that the group has reached. A backlog lies beyond them, so it is never read. */
+/** The offsets below `end` that the group has reached. A backlog lies beyond them, unless it has tenants. */
 function mayBeFinished(source: Source, log: PartitionReader, end: number): GroupRange[] {
-  const { group, cursor, lanes, forgotten, cancelled } = source;
+  const { group, cursor, lanes, forgotten, cancelled, diverted } = source;
   const from = Math.max(log.lowestOffset, forgotten.skip(0));
   const lane = group.order === "partition" ? lanes.get(0) : undefined;
-  const to = Math.min(end, cursor, lane?.from ?? Infinity, log.stableOffset);
+  const to = Math.min(
+    end,
+    Math.max(cursor, diverted.end),
+    lane?.from ?? Infinity,
+    log.stableOffset,
+  );
   // A page reads no further back than this, so the cost does not grow with the number of spans.
   const start = Math.max(from, to - SKIPPED_SPANS_OFFSETS);
   const skipped = cancelled.within(start, to);

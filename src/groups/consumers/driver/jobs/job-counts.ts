@@ -1,6 +1,6 @@
 /** Counts a group's jobs by state, from its rows, its lanes and the log's index. It reads no record of the topic. */
 import type { JobCountsResponse } from "#base";
-import { countJobs } from "#groups/consumers/core";
+import { countJobs, countJobsOfTenant } from "#groups/consumers/core";
 import type { JobFacts, Source } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { ConsumerKey } from "#server/service";
@@ -9,16 +9,29 @@ import { logOf } from "../gone-heads.ts";
 import { deadRecordsOf } from "../admin/descriptions.ts";
 import type { JobHost } from "./job-host.ts";
 import { countOutside } from "./record-counts.ts";
+import { hashOfTenant } from "../adding/job-headers.ts";
 
 export async function jobCountsOf(
   host: JobHost,
   key: ConsumerKey,
   signal: AbortSignal | undefined,
+  tenant?: string,
 ): Promise<JobCountsResponse> {
+  const { groups } = host;
+  if (tenant !== undefined) {
+    const { topicId } = findPartition(groups.deps.topics, { topic: key.topic, partition: 0 });
+    return host.whenCommitted(() =>
+      countJobsOfTenant(
+        groups.find(key.group, key.topic),
+        groups.core.ownerOf(topicId),
+        hashOfTenant(tenant),
+      ),
+    );
+  }
   const countDelayed = await host.delays.topics.find(key.topic)?.listing.counter(signal);
   // Both counts are taken between two entries, so a job that is being released is counted once.
   return host.whenCommitted(() => {
-    const counts = countsInGroup(host.groups, key);
+    const counts = countsInGroup(groups, key);
     return { ...counts, delayed: counts.delayed + (countDelayed?.() ?? 0) };
   });
 }
@@ -28,7 +41,7 @@ export function factsOf({ deps: { topics }, waitingResults }: ActiveGroups): Job
     handledTo: (lane) => waitingResults.handledTo(lane),
     countRecords(source, from, to) {
       const log = logOf(topics, source);
-      return log ? countOutside(topics, log, { from, to }, source.cancelled) : 0;
+      return log ? countOutside(topics, log, { from, to }, source.hidden) : 0;
     },
   };
 }

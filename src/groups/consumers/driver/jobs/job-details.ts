@@ -7,13 +7,14 @@ import { decodeDelayReceipt } from "../adding/tickets.ts";
 import { headReadBytes } from "../limits.ts";
 import type { JobHost } from "./job-host.ts";
 import type { Finding, JobCaller } from "./job-lookup.ts";
-import { jobIdIn } from "./job-reference.ts";
+import { jobIdIn, tenantIn } from "../adding/job-headers.ts";
+import { resultOf } from "../outcomes/outcome-list.ts";
 import type { JobReference } from "./job-reference.ts";
 import * as limits from "./limits.ts";
 import { readChunk } from "../read-chunk.ts";
 import { field, NO_ROW, rowNamed } from "#groups/consumers/core";
 
-interface Stored {
+export interface Stored {
   readonly record: RecordInput;
   /** False if the record is too large for the cache, which then lacks its value and its headers. */
   readonly isWhole: boolean;
@@ -34,18 +35,19 @@ export async function detailsOf(
     if (found === undefined) return undefined;
     const { terms, record } = found;
     const status = withFields(job.report(finding), { receipt, partition: terms.partition ?? 0 });
-    return { status: described(host, topic, status, 0), record: shown(record, true) };
+    return { status: described(host, topic, status, record), record: shown(record, true) };
   }
   const stored = await storedOf(host, job, finding, caller);
   const report = job.report(finding);
   if (stored === undefined && (finding.state === "unknown" || !job.hasPosition)) {
     return { status: report, record: null };
   }
-  const jobId = report.jobId ?? jobIdIn(stored?.record.headers ?? []);
+  const jobId = report.jobId ?? jobIdIn(stored?.record);
+  const result = finding.outcome && (await resultOf(host, finding, report, caller));
   const status = jobId === "" ? report : withFields(report, { jobId });
   const { record, isWhole = false, letterOffset } = stored ?? {};
   return {
-    status: described(host, topic, status, record?.timestampMs ?? 0),
+    status: described(host, topic, result === undefined ? status : { ...status, result }, record),
     record: record
       ? { ...shown(record, isWhole), ...(letterOffset !== undefined && { letterOffset }) }
       : null,
@@ -53,7 +55,7 @@ export async function detailsOf(
 }
 
 /** The record comes before the dead letter, because it has the producer's headers and needs no further permission. */
-async function storedOf(
+export async function storedOf(
   host: JobHost,
   { placed }: JobReference,
   { letter, copy: held }: Finding,
@@ -72,7 +74,7 @@ async function storedOf(
   return { ...copy, letterOffset: letter.offset };
 }
 
-async function read(
+export async function read(
   { groups }: JobHost,
   log: PartitionReader,
   offset: number,
@@ -98,18 +100,25 @@ export function shown(record: RecordInput, isWhole: boolean): JobContent {
   return { timestampMs, ...content, ...(!(fits && isWhole) && { omitted: true }) };
 }
 
-/** Adds the priority, and the time at which the job was added. `timestampMs` is that of its appended record, or 0. */
+/** Adds the priority, the tenant, and the time at which the job was added. */
 export function described(
   host: JobHost,
   topic: string,
   status: JobReport,
-  timestampMs: number,
+  record: RecordInput | undefined,
 ): JobReport {
+  const timestampMs = status.noPosition === true ? 0 : (record?.timestampMs ?? 0);
+  const tenant = tenantIn(record);
   const hasPartition = status.noPosition !== true || status.receipt !== undefined;
   const isPrioritized = hasPartition && hasPriorities(host.groups.deps.topics.named(topic));
   const priority = isPrioritized ? priorityOfPartition(status.partition) : undefined;
-  const addedAtMs = creationTimeOf(host, topic, status) ?? timestampMs;
-  return { ...status, ...(priority && { priority }), ...(addedAtMs > 0 && { addedAtMs }) };
+  const addedAtMs = status.addedAtMs ?? creationTimeOf(host, topic, status) ?? timestampMs;
+  return {
+    ...status,
+    ...(priority && { priority }),
+    ...(tenant && { tenant }),
+    ...(addedAtMs > 0 && { addedAtMs }),
+  };
 }
 
 function creationTimeOf(

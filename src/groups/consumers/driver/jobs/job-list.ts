@@ -23,8 +23,9 @@ import { originOfLetter } from "../dead-letters/dead-letter.ts";
 import { lettersOf } from "../dead-letters/dead-topics.ts";
 import { chunkBytesMax, chunkBytesMin, headReadBytes } from "../limits.ts";
 import type { JobHost } from "./job-host.ts";
-import { type Finding, type JobCaller, JobView, shownFailure } from "./job-lookup.ts";
-import { jobIdIn, reportOf } from "./job-reference.ts";
+import { type Finding, type JobCaller, JobView, shownFailure, withError } from "./job-lookup.ts";
+import { hashOfTenant, jobIdIn } from "../adding/job-headers.ts";
+import { reportOf } from "./job-reference.ts";
 import * as limits from "./limits.ts";
 import {
   type Candidate,
@@ -178,7 +179,7 @@ export class JobList {
     if (source === undefined && listsQueued && at !== LETTERS) offsets.add(stored);
     if (source === undefined || state === "dead") return { offsets, to };
     if (listsQueued && at !== LETTERS) {
-      addAll({ from: Math.max(stored.from, source.cursor), to: end }, source.cancelled);
+      addAll({ from: Math.max(stored.from, source.cursor), to: end }, source.hidden);
     }
     const wanted =
       listsQueued && at === LETTERS
@@ -191,10 +192,15 @@ export class JobList {
       offsets.add(lane.isHeld ? span : { from: Math.max(span.from, stored.from), to: span.to });
     }
     let count = 0;
+    const { rows } = source.group;
+    const tenant = hashOfTenant(this.#query.tenant ?? "");
     if (!this.#mayBeHeld(source)) return { offsets, to };
     source.held.visit(from, (offset, row) => {
       if (offset >= to) return false;
-      if (isWanted(this.#query, heldStateOf(source.group, row))) offsets.add(rangeOf(offset));
+      const isOthers =
+        tenant !== 0 && rows.has(row, field.IS_DIVERTED) && rows.get(row, field.TENANT) !== tenant;
+      if (!isOthers && isWanted(this.#query, heldStateOf(source.group, row)))
+        offsets.add(rangeOf(offset));
       if (++count === WINDOW_ITEMS) to = offset + 1;
       return true;
     });
@@ -208,7 +214,9 @@ export class JobList {
       retrying: heldCounts.retrying,
       delayed: postponedRows.size,
       waiting:
-        (source === dead ? heldCounts.redriven : 0) + heldCounts.postponed - postponedRows.size,
+        (source === dead ? heldCounts.redriven : heldCounts.waiting) +
+        heldCounts.postponed -
+        postponedRows.size,
     };
     return (["retrying", "delayed", "waiting"] as const).some(
       (each) => counts[each] > 0 && isWanted(this.#query, each),
@@ -267,7 +275,7 @@ export class JobList {
       const isDelayed = finding.state === "waiting" && (finding.nextAttemptAtMs ?? 0) > 0;
       if (!isWanted(this.#query, isDelayed ? "delayed" : finding.state)) continue;
       if (position === undefined && this.#query.allLetters !== true) continue;
-      if (this.#page.matches(jobIdIn(record.headers), mayRead ? record : { value: null })) {
+      if (this.#page.matches(jobIdIn(record), record, mayRead)) {
         listed.push({ ...candidate, finding, position });
       }
     }
@@ -311,10 +319,10 @@ export class JobList {
   }
 
   async #add({ at }: Section, { record, isWhole, finding, position }: Listed): Promise<void> {
-    const { errorAt, error = "" } = finding;
-    const text =
-      errorAt === undefined ? error : await this.#host.groups.held.read(errorAt, this.#caller);
-    const status = reportOf({ ...finding, error: text }, position, jobIdIn(record.headers));
+    const shown = finding.errorAt
+      ? await withError(this.#host.groups, finding, undefined, this.#caller)
+      : finding;
+    const status = reportOf(shown, position, jobIdIn(record));
     const isLetter = at === LETTERS;
     const mayRead = !isLetter || this.#caller.mayReadLetters();
     this.#page.add(

@@ -24,7 +24,7 @@ import {
   offsetOf,
   sourceOf,
 } from "#groups/consumers/core";
-import type { Group, Lane, Source } from "#groups/consumers/core";
+import type { Group, JobError, Lane, Source } from "#groups/consumers/core";
 import type { ConsumerKey, PartitionReader, ReadCaller } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import { failureOfLetter, originOfLetter } from "../dead-letters/dead-letter.ts";
@@ -34,10 +34,12 @@ import type { ErrorPointer } from "../held/held-records.ts";
 import * as limits from "../limits.ts";
 import { removalsOf } from "../table-upkeep.ts";
 import { readChunk } from "../read-chunk.ts";
+import { outcomesOf } from "../outcomes/outcomes.ts";
 
 export interface JobCaller extends ReadCaller {
   /** Whether the caller may see the errors of dead letters. */
   readonly mayReadLetters: () => boolean;
+  readonly mayReadOutcomes?: (() => boolean) | undefined;
 }
 
 /** The position of a job, and what a call knows about it. */
@@ -55,19 +57,28 @@ export interface Job {
 
 export interface Finding extends Pick<
   JobReport,
-  "state" | "attempts" | "error" | "nextAttemptAtMs" | "progress"
+  | "state"
+  | "attempts"
+  | "error"
+  | "errorMessage"
+  | "nextAttemptAtMs"
+  | "progress"
+  | "startedAtMs"
+  | "endedAtMs"
 > {
-  /** Where a job without a held or dead row is queued. */
+  /** Where a job without a held or dead row is queued, or where a held job has a lane. */
   readonly place?: { readonly source: Source; readonly offset: number; readonly lane?: Lane };
   /** The row of a held job, or of a dead one that has been redriven. It is valid only in the same turn. */
   readonly row?: number;
   /** The dead letter of a job that has died or is being redriven. */
   readonly letter?: { readonly log: PartitionReader; readonly offset: number } | undefined;
   readonly isDiscarded?: boolean;
+  /** The outcome that has the result of a finished job. */
+  readonly outcome?: { readonly log: PartitionReader; readonly offset: number } | undefined;
   /** The source that has a copy of a held job. */
   readonly copy?: Source | undefined;
   /** Where to read `error`. See `withError`. */
-  readonly errorAt?: string | ErrorPointer | undefined;
+  readonly errorAt?: JobError | ErrorPointer | undefined;
   /** Set only if the job is unfinished. Cheaply checks whether the job may have ended since this lookup. */
   readonly mayHaveEnded?: () => boolean;
 }
@@ -117,7 +128,9 @@ export class JobView {
     const row = source.rows.get(offset) ?? NO_ROW;
     if (row !== NO_ROW && source.group.rows.stateOf(row) !== "queued") return this.ofRow(row);
     if (source.cancelled.has(offset)) return CANCELLED;
-    const unfinished = this.#unlessPassed(source, job, row);
+    const unfinished = source.diverted.has(offset)
+      ? undefined
+      : this.#unlessPassed(source, job, row);
     if (unfinished !== undefined) return this.#ifPresent(job, unfinished);
     // Had the group found the job's record, it would have ended its row.
     if (row !== NO_ROW) return DELETED;
@@ -138,7 +151,7 @@ export class JobView {
     const group = this.#group as Group;
     const { rows, context } = group;
     const state = rows.stateOf(row);
-    if (state in ENDED) return ENDED[state as keyof typeof ENDED];
+    if (state in ENDED) return this.#ofEnded(row, ENDED[state as keyof typeof ENDED]);
     const source = sourceOf(group, row);
     const offset = offsetOf(group, row);
     const log = logOf(this.#groups.deps.topics, source);
@@ -150,6 +163,8 @@ export class JobView {
       return {
         state: "dead",
         attempts: rows.get(row, field.FAILURES),
+        startedAtMs: rows.get(row, field.STARTED_MS),
+        endedAtMs: rows.get(row, field.DIED_MS),
         letter,
         isDiscarded: state === "discarded",
       };
@@ -166,7 +181,8 @@ export class JobView {
       errorAt,
       mayHaveEnded,
     };
-    if (lane !== undefined) return { ...this.#ofHead(lane, log), ...found };
+    if (lane !== undefined)
+      return { ...this.#ofHead(lane, log), ...found, place: { source, offset, lane } };
     const shown = heldStateOf(group, row);
     return {
       state: shown === "retrying" ? shown : "waiting",
@@ -174,6 +190,24 @@ export class JobView {
       // A postponed job that is due is queued like any other. Clients tell the two kinds apart by this time.
       nextAttemptAtMs: shown === "waiting" ? 0 : rows.get(row, field.TIME_MS) || context.wallMs,
       ...found,
+    };
+  }
+
+  #ofEnded(row: number, found: Finding): Finding {
+    const group = this.#group as Group;
+    const { rows } = group;
+    const startedAtMs = rows.get(row, field.STARTED_MS);
+    // The row has only the time at which a Kafka commit or a migration showed that the job had finished.
+    if (found === FINISHED && startedAtMs === 0) return found;
+    const offset = found === FINISHED ? rows.get(row, field.OUTCOME) : -1;
+    const isShown = offset >= 0 && this.#caller.mayReadOutcomes?.() !== false;
+    const log = isShown ? outcomesOf(this.#groups.deps.topics, group) : undefined;
+    return {
+      ...found,
+      startedAtMs,
+      endedAtMs: rows.get(row, field.TIME_MS),
+      attempts: rows.get(row, field.FAILURES),
+      outcome: log && { log, offset },
     };
   }
 
@@ -256,7 +290,13 @@ export class JobView {
       return { ...this.#ofHead(lane, log), errorAt, place, mayHaveEnded };
     }
     if (!isLeased) return { state: "waiting", place, mayHaveEnded };
-    return { state: "active", attempts: 1, progress: progressOf(lane, log, offset), mayHaveEnded };
+    return {
+      state: "active",
+      attempts: 1,
+      progress: progressOf(lane, log, offset),
+      place,
+      mayHaveEnded,
+    };
   }
 
   #ofHead(lane: Lane, log: PartitionReader): Finding {
@@ -296,7 +336,10 @@ export async function withError(
   caller: JobCaller,
 ): Promise<Finding> {
   const { state, errorAt, letter } = finding;
-  if (errorAt !== undefined) return { ...finding, error: await groups.held.read(errorAt, caller) };
+  if (errorAt !== undefined) {
+    const { text, message } = await groups.held.read(errorAt, caller);
+    return { ...finding, error: text, errorMessage: message };
+  }
   if (state !== "dead" || letter === undefined) return finding;
   const record = await readLetter(groups, letter, job, caller);
   if (record === undefined) return { ...finding, letter: undefined };
@@ -306,9 +349,9 @@ export async function withError(
 export function shownFailure(
   { headers }: LeasedRecord,
   caller: JobCaller,
-): Pick<Finding, "attempts" | "error"> {
-  const { attempts, error } = failureOfLetter(headers);
-  return { attempts, error: caller.mayReadLetters() ? error : "" };
+): Pick<Finding, "attempts" | "error" | "errorMessage"> {
+  const failure = failureOfLetter(headers);
+  return caller.mayReadLetters() ? failure : { attempts: failure.attempts };
 }
 
 /** Undefined if the letter is gone. A discarded job's row can outlive the topic of its letter, so this checks the origin. */

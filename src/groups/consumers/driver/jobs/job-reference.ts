@@ -1,9 +1,9 @@
 /** Finds the job that a client refers to, and reports its state. */
-import { decodeReceipt, JOB_ID_HEADER, ProglogError, rejected } from "#base";
-import type { JobPosition, JobReport, RecordHeader } from "#base";
+import { decodeReceipt, ProglogError, rejected } from "#base";
+import type { JobPosition, JobReport } from "#base";
 import { failureOf, findPartition } from "#server/service";
 import type { ReadCaller } from "#server/service";
-import { textOf } from "../dead-letters/dead-letter.ts";
+import { jobIdIn } from "../adding/job-headers.ts";
 import type { Resolved } from "../adding/references.ts";
 import { isDelayReceipt } from "../adding/tickets.ts";
 import * as limits from "../limits.ts";
@@ -84,9 +84,8 @@ export class JobReference {
       return () => this.resolve();
     }
     if (this.#job !== undefined) return view.look(this.#job);
-    if (found?.kind !== "pending") {
-      return { state: found?.kind === "cancelled" ? "cancelled" : "unknown" };
-    }
+    if (found?.kind === "cancelled") return { state: "cancelled", endedAtMs: found.endedAtMs ?? 0 };
+    if (found?.kind !== "pending") return { state: "unknown" };
     const mayHaveEnded = (): boolean => found.mayHaveChanged();
     return { state: "waiting", nextAttemptAtMs: found.atMs, mayHaveEnded };
   }
@@ -101,14 +100,14 @@ export class JobReference {
       const { records } = this.#host.groups.use(copy.group);
       const held = await records.fetch(copy, offset).catch(failureOf);
       if (!(held instanceof ProglogError) && held.kind === "record") {
-        this.#jobId = jobIdIn(held.record.headers);
+        this.#jobId = jobIdIn(held.record);
       }
       return;
     }
     const options = { readBytes: limits.headReadBytes, sender: this.#caller };
     const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
     const found = chunk instanceof ProglogError ? undefined : chunk?.recordAt(offset);
-    if (found?.kind === "record") this.#jobId = jobIdIn(found.record.headers);
+    if (found?.kind === "record") this.#jobId = jobIdIn(found.record);
   }
 
   report(finding: Finding): JobReport {
@@ -137,10 +136,6 @@ export class JobReference {
   }
 }
 
-export function jobIdIn(headers: readonly RecordHeader[]): string {
-  return textOf(headers, JOB_ID_HEADER);
-}
-
 export function reportOf(
   finding: Finding,
   position: Position | undefined,
@@ -148,6 +143,7 @@ export function reportOf(
   receipt = "",
 ): JobReport {
   const { state, attempts = 0, error = "", nextAttemptAtMs = 0, progress = "", letter } = finding;
+  const { errorMessage = error, startedAtMs = 0, endedAtMs = 0 } = finding;
   return {
     state,
     partition: position?.partition ?? 0,
@@ -157,6 +153,9 @@ export function reportOf(
     ...(jobId !== "" && { jobId }),
     ...(attempts > 0 && { attempts }),
     ...(error !== "" && { error }),
+    ...(errorMessage !== "" && { errorMessage }),
+    ...(startedAtMs > 0 && { startedAtMs }),
+    ...(endedAtMs > 0 && { endedAtMs }),
     ...(nextAttemptAtMs > 0 && { nextAttemptAtMs }),
     ...(letter !== undefined && state === "dead" && { letterOffset: letter.offset }),
     ...(progress !== "" && { progress }),

@@ -1,6 +1,7 @@
 import { abortError, limitError, onAbort, Shares, rejected, reported, Semaphore } from "#base";
 import type {
   CancellableState,
+  GetJobCountsRequest,
   GetJobResponse,
   JobCountsResponse,
   JobPage,
@@ -27,6 +28,9 @@ import type { Finding, JobCaller, Read } from "./job-lookup.ts";
 import { JobReference } from "./job-reference.ts";
 
 import * as jobLimits from "./limits.ts";
+import { finishedPage } from "../outcomes/outcome-list.ts";
+import { outcomesOf } from "../outcomes/outcomes.ts";
+import { jobStatsOf } from "./job-stats.ts";
 
 /** A `waitFor` call that is blocked until one of its jobs may have ended. */
 interface Wait {
@@ -79,7 +83,7 @@ export class Jobs {
     });
   }
 
-  /** Resolves with whether it has stopped a delayed, waiting or retrying job. */
+  /** Resolves with whether it has stopped an unfinished job. */
   cancel(key: ConsumerKey, position: JobPosition, caller: JobChanger): Promise<boolean> {
     return this.#watching(key, 1, caller, () => {
       const job = new JobReference(this.#host, key.topic, position, caller);
@@ -96,18 +100,36 @@ export class Jobs {
   }
 
   /** Resolves with the number of jobs that it has stopped. */
-  cancelAll(key: ConsumerKey, state: CancellableState, caller: JobChanger): Promise<number> {
+  cancelAll(
+    key: ConsumerKey,
+    state: CancellableState,
+    caller: JobChanger,
+    tenant?: string,
+  ): Promise<number> {
     const cancellation = new JobCancellation(this.#host, key, caller);
-    return this.#watching(key, 1, caller, () => cancellation.run(state));
+    return this.#watching(key, 1, caller, () => cancellation.run(state, tenant));
   }
 
-  counts(key: ConsumerKey, caller: JobCaller): Promise<JobCountsResponse> {
-    return this.#watching(key, 1, caller, () => jobCountsOf(this.#host, key, caller.signal));
+  counts(
+    key: ConsumerKey,
+    caller: JobCaller,
+    { tenant, stats }: Pick<GetJobCountsRequest, "tenant" | "stats"> = {},
+  ): Promise<JobCountsResponse> {
+    return this.#watching(key, 1, caller, async () => ({
+      ...(await jobCountsOf(this.#host, key, caller.signal, tenant)),
+      ...(stats === true && { stats: await jobStatsOf(this.#host, key, caller) }),
+    }));
   }
 
   list(key: ConsumerKey, query: JobQuery, caller: JobCaller): Promise<JobPage> {
-    const List = query.state === "finished" ? FinishedList : JobList;
-    const page = (): Promise<JobPage> => new List(this.#host, key, query, caller).page();
+    const page = (): Promise<JobPage> => {
+      if (query.state !== "finished") return new JobList(this.#host, key, query, caller).page();
+      const group = this.groupOf(key);
+      const log = group && outcomesOf(this.#groups.deps.topics, group);
+      return group && log && caller.mayReadOutcomes?.() !== false
+        ? finishedPage(this.#host, key, { group, log }, query, caller)
+        : new FinishedList(this.#host, key, query, caller).page();
+    };
     return this.#watching(key, 1, caller, () => this.#pages.run(page, caller));
   }
 

@@ -13,6 +13,7 @@ import type { Chunk } from "../chunk.ts";
 import { described, shown, shownBytes } from "./job-details.ts";
 import type { JobHost } from "./job-host.ts";
 import * as limits from "./limits.ts";
+import { tenantIn } from "../adding/job-headers.ts";
 
 export type JobQuery = Omit<ListJobsRequest, "group" | "log">;
 
@@ -33,8 +34,10 @@ export class PageBuilder {
   readonly #topic: string;
   readonly #limit: number;
   readonly #search: string;
+  readonly #tenant: string | undefined;
 
-  constructor(host: JobHost, topic: string, { limit, search = "" }: JobQuery) {
+  constructor(host: JobHost, topic: string, { limit, search = "", tenant }: JobQuery) {
+    this.#tenant = tenant;
     this.#host = host;
     this.#topic = topic;
     this.#limit = limit || limits.pageJobsDefault;
@@ -51,7 +54,10 @@ export class PageBuilder {
     return this.room === 0 || this.readBytes >= limits.pageReadBytesMax;
   }
 
-  matches(jobId: string | undefined, { key, value }: RecordInput): boolean {
+  /** Without `isShown`, the search must not reveal the record's content. */
+  matches(jobId: string | undefined, record: RecordInput, isShown = true): boolean {
+    if (this.#tenant !== undefined && this.#tenant !== tenantIn(record)) return false;
+    const { key, value } = isShown ? record : { key: null, value: null };
     if (this.#search === "") return true;
     const has = (text: string): boolean => text.toLowerCase().includes(this.#search);
     return (
@@ -60,12 +66,12 @@ export class PageBuilder {
   }
 
   add(report: JobReport, record: RecordInput, isWhole: boolean): void {
-    const { error = "", progress = "", jobId = "", noPosition } = report;
-    const timestampMs = noPosition === true ? 0 : (record.timestampMs ?? 0);
-    const status = described(this.#host, this.#topic, report, timestampMs);
+    const { error = "", progress = "", jobId = "", errorMessage = "", result = "" } = report;
+    const status = described(this.#host, this.#topic, report, record);
     const content = shown(record, isWhole);
     this.jobs.push({ status, ...content });
-    this.bytes += limits.listedJobBytes + Buffer.byteLength(error + progress + jobId);
+    this.bytes +=
+      limits.listedJobBytes + Buffer.byteLength(error + errorMessage + progress + jobId + result);
     this.bytes += shownBytes(content);
   }
 }

@@ -47,6 +47,8 @@ export async function convertJobs(
       const log = lettersOf(topics, group);
       await new LetterConversion(deps, cache, group, stored, log).run(log, signal);
       endPassedJobs(group);
+      // The totals begin with the migration.
+      group.totals.cancelled = 0;
       await nextTurn(deps);
       signal.throwIfAborted();
     }

@@ -1,6 +1,13 @@
 /** Converts the cursors and lanes. In the old state, a retrying or postponed job waited at the head of its lane. */
 import { hasPriorities } from "#base";
-import { DEAD_LETTERS, holdHead, OffsetSet, requeue, transitions } from "#groups/consumers/core";
+import {
+  DEAD_LETTERS,
+  errorOf,
+  holdHead,
+  OffsetSet,
+  requeue,
+  transitions,
+} from "#groups/consumers/core";
 import type { Lane, StoredSource, StoredState } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import { ERROR_APART, type OldGroup, type OldLane } from "./old-state.ts";
@@ -24,7 +31,7 @@ export function convertGroup(
     const forgotten = new OffsetSet([
       { from: 0, to: Math.max(unknownBelow, isDoubtful ? deadBelow : 0) },
     ]);
-    const base = { partition, cursor, skipped, deadBelow, lettersTopicId: 0 };
+    const base = { partition, cursor, skipped, deadBelow, lettersTopicId: 0, replayedTo: 0 };
     sources.set(
       partition,
       partition === DEAD_LETTERS
@@ -39,7 +46,7 @@ export function convertGroup(
 export function convertHead(lane: Lane, old: OldLane, shiftMs = 0): void {
   const { notBeforeMs, failures, expiredProbes, wasPostponed, error } = old;
   if (!lane.hasHead || lane.count === 0) return;
-  if (error !== "") transitions.fail(lane, error === ERROR_APART ? "" : error);
+  if (error !== "") transitions.fail(lane, errorOf(error === ERROR_APART ? "" : error));
   if (lane.lease !== undefined || lane.isDoomed || notBeforeMs + failures === 0) return;
   const isPostponed = notBeforeMs > 0 && (wasPostponed || failures + expiredProbes === 0);
   const { wallMs } = lane.source.group.context;

@@ -2,6 +2,7 @@
 import {
   hasCapacityForLane,
   hasPrioritizedLanes,
+  hasReadyTenants,
   hasReservedLane,
   hasRoomForRows,
   nextRedrivenPlace,
@@ -96,7 +97,11 @@ function hasRunningLease({ sources }: Group): boolean {
 function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
   const { elapsedMs, wallMs } = group.context;
   const running: RunningHandler[] = [];
-  const sleeping = Math.min(group.retryingRows.firstAtMs, group.postponedRows.firstAtMs);
+  const sleeping = Math.min(
+    group.retryingRows.firstAtMs,
+    group.postponedRows.firstAtMs,
+    wallMs + Math.ceil(group.throttledTenants.firstAtMs - elapsedMs),
+  );
   let retryAtMs = group.isPaused ? Infinity : sleeping;
   for (const source of group.sources) {
     for (const lane of source.lanes.values()) {
@@ -140,7 +145,8 @@ function hasRecords(groups: ActiveGroups, group: Group): boolean {
   const { ready, retries, probes, pass, unread, starved, partitions } = group;
   const lists = [ready, retries, probes, pass, unread, starved];
   if (lists.some(({ first }) => first !== undefined)) return true;
-  if (hasPrioritizedLanes(group) || group.dueSources.size > 0) return true;
+  if (hasPrioritizedLanes(group) || hasReadyTenants(group) || group.dueSources.size > 0)
+    return true;
   if (group.wanted.rangeCount > 0 && (group.dead.held.size === 0 || hasRoomForRows(group, 1))) {
     return true;
   }
@@ -150,7 +156,7 @@ function hasRecords(groups: ActiveGroups, group: Group): boolean {
     (group.lacksRow && !hasRoomForRows(group, 1));
   const canAdvance = (source: Source | undefined, end: number): boolean =>
     (!isFull || (source !== undefined && hasReservedLane(source))) &&
-    (source?.cursor ?? 0) < end &&
+    (source?.hidden.skip(source.cursor) ?? 0) < end &&
     (group.order !== "partition" || source?.lanes.has(0) !== true);
   return partitionsOf(groups.deps.topics, group).some(({ partition, stableOffset }) =>
     canAdvance(partitions[partition], stableOffset),

@@ -4,9 +4,13 @@ import type {
   JobPosition,
   JobReport,
   JobState,
+  Lease,
   ListedJob,
   ScheduleChange,
   ScheduleResult,
+  StoredOutcome,
+  WorkRequest,
+  WorkSettings,
 } from "#base";
 import type { Group } from "#groups/consumers/core";
 import type { JobChanger } from "../jobs/job-changes.ts";
@@ -14,8 +18,10 @@ import type { JobQuery } from "../jobs/job-list.ts";
 import * as limits from "../limits.ts";
 import type { ConsumersOptions } from "../options.ts";
 import { later, send } from "./delays.ts";
-import { KEY, resultOf } from "./rig.ts";
+import { KEY, resultOf, textOf } from "./rig.ts";
 import type { Rig } from "./rig.ts";
+import { outcomesTopicOf } from "#base";
+import { jobIdIn } from "../adding/job-headers.ts";
 
 export const CALLER: JobChanger = {
   subject: "",
@@ -130,4 +136,32 @@ export async function die(rig: Rig, count = 1, group: string = KEY.group): Promi
   const jobs = await rig.consumers.jobs();
   await rig.until(() => jobs.groupOf({ ...KEY, group })?.doomed.first === undefined);
   await rig.pass(0);
+}
+
+/** Makes the rig's group that of a queue. */
+export async function openQueue(rig: Rig, settings: WorkSettings = {}): Promise<void> {
+  await rig.work({ settings: { queue: true, ...settings } });
+}
+
+/** Leases up to `count` jobs of a queue. */
+export function leaseJobs(
+  rig: Rig,
+  count: number,
+  settings: WorkSettings = {},
+  fields: Partial<WorkRequest> = {},
+): Promise<readonly Lease[]> {
+  return rig.lease({ maxLeases: count, settings: { queue: true, ...settings }, ...fields });
+}
+
+export function idsOf(leases: readonly Lease[]): string {
+  return leases.flatMap(({ records }) => records.map(jobIdIn)).join(" ");
+}
+
+export async function outcomesIn(rig: Rig): Promise<StoredOutcome[]> {
+  const records = await rig.read(outcomesTopicOf({ topic: KEY.topic, name: KEY.group }));
+  return records.map(({ value }) => JSON.parse(textOf(value) ?? "") as StoredOutcome);
+}
+
+export async function cancelId(rig: Rig, jobId: string): Promise<boolean> {
+  return (await rig.consumers.jobs()).cancel(KEY, { jobId }, CALLER);
 }

@@ -1,0 +1,52 @@
+/** Ends the jobs that are marked as cancelled, once they are not running. See `core/cancel.ts`. */
+import {
+  cancelJob,
+  field,
+  isRunning,
+  offsetOf,
+  sourceOf,
+  transitions,
+} from "#groups/consumers/core";
+import type { Group } from "#groups/consumers/core";
+import type { ActiveGroups } from "../active-groups.ts";
+import { pendingIdOf } from "../adding/tickets.ts";
+import type { Attachments } from "../attachments.ts";
+import { isLasting } from "../dead-letters/dead-letter.ts";
+import type { Delays } from "../delays/delays.ts";
+import { keyOf } from "../delays/stored.ts";
+import { identityOf } from "../outcomes/outcomes.ts";
+
+export function endCancelledJobs(groups: ActiveGroups, delays: Delays, entry: Attachments): void {
+  const { context } = groups.core;
+  const { cancelling, unplaced } = context.table;
+  for (const row of cancelling) {
+    const group = context.groupOf(row);
+    if (!groups.refresh(group) || !cancelling.has(row) || isRunning(group, row)) continue;
+    // Waking the group leads to another round.
+    if (!context.changes.hasCapacity || unplaced.has(row)) group.wake();
+    else if (group.rows.stateOf(row) === "delayed") endDelayed(delays, entry, group, row);
+    else if (prepareOutcome(groups, group, row)) cancelJob(group, row);
+  }
+}
+
+/** If the delay store is not open yet, a later round tries again. A job that is released meanwhile keeps its mark. */
+function endDelayed(delays: Delays, entry: Attachments, group: Group, row: number): void {
+  const { rows } = group;
+  const records = delays.topics.find(group.topic)?.records;
+  const id = pendingIdOf({ key: rows.nameOf(row), ticket: rows.get(row, field.TICKET) });
+  const tombstone = records?.isOpen === true ? [records.tombstone(keyOf(id))] : undefined;
+  if (tombstone === undefined) return;
+  if (!entry.fit(tombstone)) return group.wake();
+  entry.add(tombstone);
+  transitions.end(group, row, "cancelled");
+}
+
+/** Returns false while the job's record is being read. */
+function prepareOutcome(groups: ActiveGroups, group: Group, row: number): boolean {
+  if (group.outcomesTopicId === 0) return true;
+  const records = groups.use(group).records.of(sourceOf(group, row));
+  const found = records.recordAt(offsetOf(group, row), "front");
+  if (found === undefined || (found.kind === "unreadable" && !isLasting(found.error))) return false;
+  if (found.kind === "record") groups.outcomes.expect(group, row, identityOf(found.record));
+  return true;
+}

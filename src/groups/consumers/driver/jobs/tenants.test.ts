@@ -1,0 +1,276 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { TENANT_HEADER } from "#base";
+import type { WorkSettings } from "#base";
+import { checkIndexes } from "../../core/testing/snapshot.ts";
+import {
+  addJob,
+  addJobs,
+  CALLER,
+  cancelId,
+  groupOf,
+  idsOf,
+  leaseJobs,
+  listAll,
+  openQueue,
+  reportOf,
+  retry,
+  statesOfIds,
+  withRoomFor,
+} from "../testing/jobs.ts";
+import { bytes, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
+import type { Rig } from "../testing/rig.ts";
+
+/** Runs a test on a queue, with and without priorities, which choose their lanes in different files. */
+function testQueue(title: string, run: (rig: Rig) => Promise<void>): void {
+  for (const hasPriorities of [false, true]) {
+    test(`${title}${hasPriorities ? ", with priorities" : ""}`, () =>
+      withRig(async (rig) => {
+        if (hasPriorities) {
+          await rig.deleteTopic(KEY.topic);
+          const settings = { priorities: "true" };
+          await rig.replica.appends.changeTopic({
+            kind: "create",
+            name: KEY.topic,
+            partitions: 3,
+            settings,
+          });
+        }
+        await openQueue(rig);
+        await run(rig);
+        await rig.pass(0);
+        checkIndexes((await groupOf(rig)).context);
+      }));
+  }
+}
+
+/** Runs jobs one at a time until none is left, and returns their ids. */
+async function drain(rig: Rig, countMax = 100, settings: WorkSettings = {}): Promise<string> {
+  const ids: string[] = [];
+  while (ids.length < countMax) {
+    const [lease] = await leaseJobs(rig, 1, settings);
+    if (lease === undefined) break;
+    ids.push(idsOf([lease]));
+    await rig.report(resultOf(lease));
+  }
+  return ids.join(" ");
+}
+
+async function countsOf(rig: Rig, tenant?: string): Promise<string> {
+  const { waiting, delayed, active, retrying, dead } = await (
+    await rig.consumers.jobs()
+  ).counts(KEY, CALLER, { tenant });
+  return [waiting, delayed, active, retrying, dead].join();
+}
+
+const keyed = (key: string) => ({ record: { key: bytes(key), value: bytes("job") } });
+
+describe("tenants take turns", () => {
+  testQueue("and the jobs without a tenant count as one", async (rig) => {
+    await addJobs(rig, "a", 4, { tenant: "a" });
+    await addJobs(rig, "n", 3);
+    await addJobs(rig, "b", 2, { tenant: "b" });
+    assert.equal(await countsOf(rig), "9,0,0,0,0");
+    assert.equal(rig.summary.lagRecords, 9);
+    assert.equal(await drain(rig), "n0 a0 b0 n1 a1 b1 n2 a2 a3");
+    assert.equal(await countsOf(rig), "0,0,0,0,0");
+  });
+
+  testQueue("under a new leader, without running a finished job again", async (rig) => {
+    await addJobs(rig, "n", 3);
+    await addJobs(rig, "a", 3, { tenant: "a" });
+    assert.equal(await drain(rig, 2), "n0 a0");
+    await rig.failOver();
+    assert.equal(await drain(rig), "n1 a1 n2 a2");
+  });
+
+  testQueue("also after the row of a job ahead of the cursor was evicted", async (rig) => {
+    await rig.failOver(withRoomFor(16));
+    await rig.produce(Array.from({ length: 30 }, (_, at) => `plain-${at}`));
+    for (let at = 0; at < 20; at++) {
+      await addJob(rig, `a${at}`, { tenant: "a" });
+      await drain(rig, 2);
+    }
+    await rig.failOver(withRoomFor(16));
+    assert.equal(await statesOfIds(rig, "a0"), "unknown");
+    assert.equal((await reportOf(rig, { partition: 0, offset: 30 })).state, "finished");
+    assert.deepEqual(offsetsOf(await leaseJobs(rig, 50)), [20, 21, 22, 23, 24, 25, 26, 27, 28, 29]);
+  });
+
+  testQueue("while their records have only the header", async (rig) => {
+    const job = (tenant: string) => ({
+      value: null,
+      headers: [{ key: TENANT_HEADER, value: bytes(tenant) }],
+    });
+    await rig.produce([..."aaaaaab"].map(job));
+    assert.deepEqual(offsetsOf(await leaseJobs(rig, 5, { tenantConcurrency: 1 })), [0, 6]);
+  });
+
+  testQueue("in the order of each key within a tenant", async (rig) => {
+    await addJobs(rig, "a", 2, { tenant: "a", ...keyed("k") });
+    await addJobs(rig, "b", 2, { tenant: "b", ...keyed("k") });
+    const [first = assert.fail(), ...others] = await leaseJobs(rig, 9);
+    assert.equal(idsOf([first, ...others]), "a0 b0");
+    await rig.report(
+      resultOf(first, "fail", { delayMs: 1_000 }),
+      ...others.map((each) => resultOf(each)),
+    );
+    assert.equal(await drain(rig), "b1");
+    await rig.pass(1_000);
+    assert.equal(await drain(rig), "a0 a1");
+  });
+
+  testQueue(
+    "and a redriven job follows the earlier jobs of its key, but no later one",
+    async (rig) => {
+      await addJobs(rig, "a", 2, { tenant: "a", ...keyed("k") });
+      await rig.report(...(await leaseJobs(rig, 1)).map((each) => resultOf(each, "reject")));
+      const group = await groupOf(rig);
+      await rig.until(() => group.totals.dead === 1);
+      assert.equal(await countsOf(rig, "a"), "1,0,0,0,1");
+      await retry(rig, { jobId: "a0" });
+      await addJob(rig, "a2", { tenant: "a", ...keyed("k") });
+      assert.equal(await drain(rig), "a1 a0 a2");
+    },
+  );
+
+  testQueue(
+    "and a reset keeps the order of a key, although the replayed jobs have no rows",
+    async (rig) => {
+      await addJobs(rig, "a", 2, { tenant: "a", ...keyed("k") });
+      await drain(rig);
+      await rig.pass(25 * 3_600_000);
+      await rig.pass(1_000);
+      assert.equal(await statesOfIds(rig, "a0"), "unknown");
+      await (
+        await rig.consumers.loaded()
+      ).reset({ ...KEY, offsets: [{ partition: 0, offset: 0 }] });
+      await rig.failOver();
+      await addJob(rig, "a2", { tenant: "a", ...keyed("k") });
+      assert.equal(await drain(rig), "a0 a1 a2");
+    },
+  );
+
+  test("if they were added before the queue's group existed", () =>
+    withRig(async (rig) => {
+      await addJobs(rig, "a", 300, { tenant: "a", ...keyed("k") });
+      await addJob(rig, "b0", { tenant: "b" });
+      await openQueue(rig);
+      await rig.failOver();
+      assert.equal(await drain(rig, 3), "b0 a0 a1");
+    }));
+
+  test("but not in a plain group, which keeps the order of the log", () =>
+    withRig(async (rig) => {
+      await rig.work();
+      await addJobs(rig, "a", 2, { tenant: "a" });
+      await addJob(rig, "b0", { tenant: "b" });
+      assert.equal(idsOf(await rig.lease()), "a0 a1 b0");
+    }));
+});
+
+describe("a tenant at its limit delays no other", () => {
+  testQueue("with tenantConcurrency", async (rig) => {
+    const limit = { tenantConcurrency: 2 };
+    await addJobs(rig, "a", 5, { tenant: "a" });
+    await addJobs(rig, "n", 3);
+    const leases = await leaseJobs(rig, 9, limit);
+    assert.equal(idsOf(leases), "n0 a0 n1 a1 n2");
+    await rig.failOver();
+    assert.equal(idsOf(await leaseJobs(rig, 9, limit)), "");
+    await rig.report(resultOf(leases[1] ?? assert.fail()));
+    assert.equal(idsOf(await leaseJobs(rig, 9, limit)), "a2");
+  });
+
+  testQueue("with tenantRatePerSecond, even if it has no job in between", async (rig) => {
+    const limit = { tenantRatePerSecond: 0.1 };
+    await addJob(rig, "a0", { tenant: "a" });
+    assert.equal(await drain(rig, 9, limit), "a0");
+    await rig.pass(2_000);
+    await addJob(rig, "a1", { tenant: "a" });
+    await addJob(rig, "b0", { tenant: "b" });
+    assert.equal(await drain(rig, 9, limit), "b0");
+    await rig.pass(8_000);
+    assert.equal(await drain(rig, 9, limit), "a1");
+    await rig.pass(11_000);
+    await rig.pass(1_000);
+    assert.equal((await groupOf(rig)).tenants.size, 0);
+  });
+
+  testQueue("and a job whose lease has expired waits for the limit too", async (rig) => {
+    const limit = { tenantRatePerSecond: 0.1, leaseMs: 1_000 };
+    await addJob(rig, "a0", { tenant: "a" });
+    await leaseJobs(rig, 1, limit);
+    await rig.pass(2_000);
+    assert.equal(await drain(rig, 9, limit), "");
+    await rig.pass(8_000);
+    assert.equal(await drain(rig, 9, limit), "a0");
+  });
+
+  test("the limits need a queue whose order allows turns", () =>
+    withRig(async (rig) => {
+      await assert.rejects(
+        rig.lease({ settings: { tenantConcurrency: 1 } }),
+        /require the setting queue/,
+      );
+      await assert.rejects(
+        leaseJobs(rig, 1, { tenantConcurrency: 1, order: "partition" }),
+        /not "partition"/,
+      );
+    }));
+});
+
+describe("the jobs of one tenant", () => {
+  async function fill(rig: Rig): Promise<void> {
+    for (const tenant of ["a", "b"]) {
+      await addJobs(rig, tenant, 6, { tenant });
+      await addJob(rig, `${tenant}-later`, { tenant, delayMs: 60_000 });
+    }
+    const results = [["done"], ["reject"], ["fail", 60_000], ["release", 60_000]] as const;
+    for (const [outcome, delayMs] of results) {
+      await rig.report(
+        ...(await leaseJobs(rig, 2)).map((each) => resultOf(each, outcome, { delayMs })),
+      );
+    }
+    await leaseJobs(rig, 2);
+    const group = await groupOf(rig);
+    await rig.until(() => group.totals.dead === 2);
+  }
+
+  testQueue("are counted, listed and cancelled apart", async (rig) => {
+    await fill(rig);
+    assert.equal(await countsOf(rig, "a"), "1,2,1,1,1");
+    const listed = [];
+    for (const state of ["waiting", "active", "retrying", "dead", "finished"] as const) {
+      listed.push(
+        ...(await listAll(rig, state, { tenant: "a" })).map(
+          ({ status }) => `${status.tenant}:${status.jobId}`,
+        ),
+      );
+    }
+    assert.equal(listed.join(" "), "a:a3 a:a5 a:a-later a:a4 a:a2 a:a1 a:a0");
+    const jobs = await rig.consumers.jobs();
+    const cancelled = [];
+    for (const state of ["waiting", "delayed", "retrying", "dead"] as const) {
+      cancelled.push(await jobs.cancelAll(KEY, state, CALLER, "a"));
+    }
+    assert.deepEqual(cancelled, [1, 2, 1, 1]);
+    assert.deepEqual(
+      [await countsOf(rig, "a"), await countsOf(rig, "b"), await countsOf(rig)],
+      ["0,0,1,0,0", "1,2,1,1,1", "1,2,2,1,1"],
+    );
+  });
+
+  testQueue("keep their states if all waiting jobs are cancelled", async (rig) => {
+    await addJobs(rig, "n", 3);
+    await addJobs(rig, "a", 3, { tenant: "a" });
+    await addJob(rig, "n3");
+    const leases = await leaseJobs(rig, 2);
+    await rig.report(...leases.map((each) => resultOf(each, "fail", { delayMs: 1_000 })));
+    assert.ok(await cancelId(rig, "a1"));
+    assert.equal(await (await rig.consumers.jobs()).cancelAll(KEY, "waiting", CALLER), 4);
+    await rig.pass(1_000);
+    assert.equal(await drain(rig), "n0 a0");
+    assert.equal((await groupOf(rig)).totals.cancelled, 5);
+  });
+});

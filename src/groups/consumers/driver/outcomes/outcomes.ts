@@ -1,0 +1,169 @@
+/**
+ * Appends how each job ends to its group's outcomes topic, in the entry that ends it. The cancelled jobs that get no
+ * outcome of their own are counted in `Totals.unreported`, and then in one summary.
+ */
+import { outcomesTopicOf } from "#base";
+import type { RecordInput, StoredOutcome } from "#base";
+import { field, isUnfinished, positionOf, transitions } from "#groups/consumers/core";
+import type { Context, Group } from "#groups/consumers/core";
+import type { PartitionReader, Topics } from "#server/service";
+import { jobIdIn, tenantIn } from "../adding/job-headers.ts";
+import type { Attachment, Attachments } from "../attachments.ts";
+import { originHeaders } from "../dead-letters/dead-letter.ts";
+import * as limits from "../limits.ts";
+
+/** What an outcome takes from the job's record. It shares no memory with that. */
+export interface Identity {
+  readonly id: string;
+  readonly tenant: string;
+  readonly key: Uint8Array | null;
+  readonly timestampMs: number;
+}
+
+export interface Ending {
+  /** Undefined if the record is gone or unreadable. */
+  readonly job: Identity | undefined;
+  /** JSON text. */
+  readonly result?: string | undefined;
+  readonly errorMessage?: string | undefined;
+}
+
+export function identityOf(record: RecordInput): Identity {
+  const { key = null, timestampMs = 0 } = record;
+  const kept = key === null || key.length > limits.unfitKeyBytesMax ? null : Buffer.from(key);
+  return { id: jobIdIn(record), tenant: tenantIn(record), key: kept, timestampMs };
+}
+
+/** An upper bound on what the outcome adds to an entry. */
+export function outcomeBytes({ job, result = "" }: Ending): number {
+  return limits.outcomeBytes + (job?.key?.length ?? 0) + Buffer.byteLength(result);
+}
+
+export function outcomesOf(topics: Topics, group: Group): PartitionReader | undefined {
+  if (group.outcomesTopicId === 0) return undefined;
+  const log = topics.partition({ topic: outcomesTopicOf(group), partition: 0 });
+  return log?.topicId === group.outcomesTopicId ? log : undefined;
+}
+
+export class Outcomes {
+  readonly #context: Context;
+  readonly #topics: Topics;
+  /** The unfinished jobs that are about to be cancelled, by row. */
+  readonly #expected = new Map<number, { readonly ticket: number; readonly job: Identity }>();
+  /** The number of each group's bulk cancellations that are in progress. Their summary waits for them. */
+  readonly #bulks = new Map<Group, number>();
+
+  constructor(context: Context, topics: Topics) {
+    this.#context = context;
+    this.#topics = topics;
+  }
+
+  /** Call it when the job in `row` has just ended. */
+  add(entry: Attachments, group: Group, row: number, { job, result, errorMessage }: Ending): void {
+    const { rows } = group;
+    const state = rows.stateOf(row);
+    const head = {
+      state: state === "finished" || state === "dead" ? state : "cancelled",
+      endedAt: group.context.wallMs,
+    } as const;
+    if (head.state === "cancelled") group.totals.unreported -= 1;
+    const partition = rows.get(row, field.PARTITION);
+    const offset = positionOf(group, row);
+    const isErased =
+      offset >= 0 && this.#topics.partition({ topic: group.topic, partition })?.isErased(offset);
+    if (job === undefined || isErased === true)
+      return this.#append(entry, group, { ...head, count: 1 });
+    const startedAt = rows.get(row, field.STARTED_MS);
+    const isPlaced = offset >= 0;
+    const outcome = {
+      state: head.state,
+      id: job.id || undefined,
+      tenant: job.tenant || undefined,
+      partition: isPlaced ? partition : undefined,
+      offset: isPlaced ? offset : undefined,
+      timestampMs: isPlaced ? job.timestampMs : undefined,
+      addedAt: rows.has(row, field.HAS_ID) ? rows.get(row, field.ADDED_MS) : job.timestampMs,
+      startedAt: startedAt || undefined,
+      endedAt: head.endedAt,
+      attempts: rows.get(row, field.FAILURES) || undefined,
+      errorMessage: errorMessage || undefined,
+    };
+    const text = JSON.stringify(outcome);
+    const value = result === undefined ? text : `${text.slice(0, -1)},"result":${result}}`;
+    const headers = originHeaders(group, isPlaced ? { partition, offset } : undefined);
+    const attachment = this.#attachmentOf(group, {
+      key: job.key,
+      value: Buffer.from(value),
+      headers,
+    });
+    if (attachment === undefined) return;
+    if (result !== undefined) attachment.onPlaced = transitions.storeOutcome(group, row);
+    entry.add([attachment]);
+  }
+
+  /** Gives an unfinished job an outcome of its own if it is cancelled. The returned function withdraws that. */
+  expect(group: Group, row: number, job: Identity): () => void {
+    const expected = { ticket: group.rows.get(row, field.TICKET), job };
+    if (group.outcomesTopicId !== 0) this.#expected.set(row, expected);
+    return () => void (this.#expected.get(row) === expected && this.#expected.delete(row));
+  }
+
+  /** Holds back the group's summary while `cancel` runs. */
+  async inBulk<T>(group: Group, cancel: () => Promise<T>): Promise<T> {
+    this.#bulks.set(group, (this.#bulks.get(group) ?? 0) + 1);
+    try {
+      return await cancel();
+    } finally {
+      const left = (this.#bulks.get(group) as number) - 1;
+      if (left === 0) this.#bulks.delete(group);
+      else this.#bulks.set(group, left);
+    }
+  }
+
+  /** Makes `flush` write the group's summary, if one is due. Call it only while a round builds its entry. */
+  check(group: Group): void {
+    if (this.#hasSummary(group)) group.context.changes.groupValue(group);
+  }
+
+  /** Adds the outcomes of the jobs that the entry has cancelled. Call it last. */
+  flush(entry: Attachments): void {
+    const context = this.#context;
+    const { rows } = context.table;
+    for (const [row, { ticket, job }] of this.#expected) {
+      const state = rows.stateOf(row);
+      const isSame = state !== "free" && rows.get(row, field.TICKET) === ticket;
+      if (isSame && isUnfinished(state)) continue;
+      this.#expected.delete(row);
+      const group = isSame && state === "cancelled" ? context.groupOf(row) : undefined;
+      if (group !== undefined && group.totals.unreported > 0) this.add(entry, group, row, { job });
+    }
+    for (const group of context.changes.groups) {
+      if (!this.#hasSummary(group)) continue;
+      const { totals } = group;
+      this.#append(entry, group, {
+        state: "cancelled",
+        endedAt: context.wallMs,
+        count: totals.unreported,
+      });
+      totals.unreported = 0;
+    }
+  }
+
+  #hasSummary(group: Group): boolean {
+    return group.totals.unreported > 0 && !this.#bulks.has(group);
+  }
+
+  #append(entry: Attachments, group: Group, outcome: StoredOutcome): void {
+    const value = Buffer.from(JSON.stringify(outcome));
+    const attachment = this.#attachmentOf(group, { value, headers: originHeaders(group) });
+    if (attachment !== undefined) entry.add([attachment]);
+  }
+
+  /** Undefined if the topic is being deleted. The log would reject the whole entry. */
+  #attachmentOf(group: Group, record: RecordInput): Attachment | undefined {
+    const topic = this.#topics.withId(group.outcomesTopicId)?.name;
+    const isOpen = group.outcomesTopicId !== 0 && topic !== undefined;
+    if (!isOpen || this.#topics.isChanging?.(topic) === true) return undefined;
+    return { topic, partition: 0, record };
+  }
+}
