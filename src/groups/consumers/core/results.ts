@@ -92,6 +92,12 @@ export function applyResult(
 
 /** A cancelled job keeps its lease until its handler returns, but cannot renew it. */
 function stopCancelled(lane: Lane, lease: LaneLease, { offset, outcome }: WorkResult): void {
+  if (outcome === "done" && offset + 1 < lease.to) {
+    // The worker may have started the next record of its run, so the lease continues. The mark cancels the job.
+    finish(lane, offset + 1, "done");
+    continueAfter(lane, lease, offset);
+    return;
+  }
   if (offset > lane.from) finish(lane, offset, "done");
   if (outcome === "extend") return;
   // This counts the attempt, but no failure.
