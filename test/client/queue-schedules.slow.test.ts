@@ -30,18 +30,20 @@ for (const protocol of ["gRPC", "HTTP"]) {
       { id, data: "tick", everyMs: 15_000, nextAt, ...options },
     ]);
     await server.advance(60_000);
-    assert.equal((await queue.counts()).waiting, 1);
+    assert.equal((await queue.counts({ tenant: "acme" })).waiting, 1);
     await queue.unschedule(id);
     const seen: unknown[] = [];
     await using _worker = queue.work(
-      ({ schedule, priority, key }) => {
-        seen.push({ schedule, priority, key });
+      ({ schedule, priority, key, tenant }) => {
+        seen.push({ schedule, priority, key, tenant });
         throw new Error("down");
       },
       { onError: () => undefined },
     );
     await server.idle();
-    assert.deepEqual(seen, [{ schedule: { id, at: nextAt }, priority: "high", key: "k" }]);
+    assert.deepEqual(seen, [
+      { schedule: { id, at: nextAt }, priority: "high", key: "k", tenant: "acme" },
+    ]);
     assert.equal((await queue.counts()).dead, 1);
   });
 

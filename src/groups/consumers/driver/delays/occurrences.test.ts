@@ -124,6 +124,23 @@ for (const order of CONSUMER_ORDERS) {
   }
 }
 
+test('with "wait", the occurrences of a tenant take turns too, and one waits', () =>
+  withRig(async (rig) => {
+    const settings = { queue: true, leaseMs: HOUR_MS };
+    await rig.lease({ settings });
+    await send(rig, [later("job", { id: "job", everyMs: 1_000, overlap: "wait", tenant: "acme" })]);
+    for (let left = 2; left > 0; left--) {
+      await skipsSecond(rig);
+      assert.equal(await skipsSecond(rig), true);
+      const [running] = await rig.lease({ settings });
+      assert.deepEqual([await skipsSecond(rig), await skipsSecond(rig)], [false, true]);
+      assert.deepEqual(await rig.lease({ settings }), []);
+      await rig.failOver();
+      assert.deepEqual(await rig.lease({ settings }), []);
+      await rig.report(resultOf(running ?? assert.fail()));
+    }
+  }));
+
 async function skipsSecond(rig: Rig): Promise<boolean> {
   rig.clock.advance(1_000 - (rig.clock.now() % 1_000));
   const { problem } = await dueAt(rig, rig.clock.now() + 1_000);

@@ -66,7 +66,9 @@ export function checkOverlap(
   });
   if (terms.overlap === "wait") {
     // Only the queue's group counts, so that another reader cannot stop the schedule.
-    const owner = groups.find((group) => group === core.ownerOf(topicId)) ?? groups[0];
+    const owner =
+      groups.find((group) => group === core.ownerOf(topicId)) ??
+      groups.sort((one, other) => one.id - other.id)[0];
     const all = [...(terms.earlier ?? []), previous];
     const states = all.map((each) => stateIn(owner, topic, each));
     if (states.includes("waiting")) return skipped("an earlier one was still waiting");

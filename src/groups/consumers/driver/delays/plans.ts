@@ -40,9 +40,8 @@ import {
   type Topic,
   withTenantRow,
 } from "../adding/claims.ts";
-import { field, NO_ROW, transitions } from "#groups/consumers/core";
-
 import { withJobHeaders } from "../adding/job-headers.ts";
+import { field, NO_ROW, transitions } from "#groups/consumers/core";
 
 /** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
 const LONGEST_MARKER = new Uint8Array(288);
