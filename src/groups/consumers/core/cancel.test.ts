@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { cancel, cancelRow, withoutHidden } from "./cancel.ts";
+import { cancel, checkRoomToCancel, cancelRow, withoutHidden } from "./cancel.ts";
 import { openDueJobs } from "./held-jobs.ts";
 import { Fixture } from "./testing/fixture.ts";
 
@@ -12,11 +12,12 @@ test("at the limit, only passed ranges are forgotten, and only changes are store
   let next = 0;
   for (; core.context.spans.admits("", 1); next += 2) cancel(source, next, undefined);
   fixture.commit();
-  assert.throws(() => cancel(source, 900, undefined), { code: "RESOURCE_EXHAUSTED" });
-  assert.ok(!source.cancelled.has(900));
+  assert.throws(() => checkRoomToCancel(source, 900), { code: "RESOURCE_EXHAUSTED" });
+  checkRoomToCancel(source, next - 1);
   cancel(source, next - 1, undefined);
   assert.ok(fixture.commit().record.length < 32);
   source.cursor = 8;
+  checkRoomToCancel(source, 900);
   cancel(source, 900, undefined);
   assert.deepEqual(
     [source.forgotten.within(), source.cancelled.next(0)],

@@ -22,6 +22,8 @@ const GROUP: GroupValue = {
   isRetired: true,
   forgottenAddedMs: 11,
   forgottenIndex: 12,
+  outcomesTopicId: 13,
+  totals: { finished: 14, dead: 15, cancelled: 16, unreported: 17 },
 };
 const SOURCE: SourceValue = {
   partition: -1,
@@ -29,7 +31,7 @@ const SOURCE: SourceValue = {
   skipped: 2,
   deadBelow: 250,
   lettersTopicId: 9,
-  replayedTo: 0,
+  replayedTo: 4,
 };
 const POLICY = { attempts: Infinity, delayMsMax: 400 };
 const GRANT = { worker: "w", requestId: "r", leaseMs: 30_000, isEndless: true, policy: POLICY };
@@ -71,19 +73,19 @@ const TROUBLED: LaneValue = {
 /** Stored data has these bytes. If this must change, the version must too. */
 const RECORD = [
   "020a0204",
-  "01020100670100740a03000000616e6e00feffffffffffff1f0b1618",
-  "030201d80404f4031201",
+  "01020100670100740a03000000616e6e00feffffffffffff1f0b16181a1c1e2022",
+  "030201d80404f403120801",
   "060201060c0602000604",
   "048080808080808010e9c801060880c0e285e368100002010077010072e0d403010301a0060206dc01",
   "0491031f900302020e920308020604100002",
   "050e",
   "09040000010063",
-  "07006c032510001100000030313233343536373839616263646566",
+  "070072042510001100000030313233343536373839616263646566",
   "1200000000001400000000000000000000003440150000000000",
   "1600000000000000000000003740220000000000210000000100",
-  "1900000000001a00000000001a00000000001b00000000001c0000001d001e02",
+  "1800000000001900000000001a0000001c00000000001d00000000001d00000000001e001f02",
   "0702010207040102",
-  "08020e64020006000000",
+  "080210645006020006000000",
   "0b",
 ].join("");
 
@@ -94,8 +96,18 @@ function someRows(): Rows {
   const row = rows.allocate("retrying");
   const { PARTITION, GROUP_ID, TICKET, OFFSET, KEY_HASH, ADDED_MS, TIME_MS, TIMESTAMP_MS } = field;
   const { CONTENT, ERROR, PLACE, STARTED_MS, FAILURES, EXPIRIES, EXPIRED_PROBES } = field;
-  const job = [PARTITION, GROUP_ID, TICKET, OFFSET, KEY_HASH, ADDED_MS, TIME_MS, TIMESTAMP_MS];
-  const attempts = [CONTENT, ERROR, PLACE, STARTED_MS, FAILURES, EXPIRIES, EXPIRED_PROBES];
+  const job = [
+    PARTITION,
+    GROUP_ID,
+    TICKET,
+    OFFSET,
+    KEY_HASH,
+    ADDED_MS,
+    TIME_MS,
+    TIMESTAMP_MS,
+    field.TENANT,
+  ];
+  const attempts = [STARTED_MS, FAILURES, CONTENT, ERROR, PLACE, EXPIRIES, EXPIRED_PROBES];
   for (const [at, each] of [...job, ...attempts].entries()) rows.set(row, each, 0x10 + at);
   for (const flag of [field.HAS_NAME, field.IS_NEWEST, field.IS_APPENDED, field.IS_SUSPECT]) {
     rows.flag(row, flag);
@@ -133,7 +145,7 @@ test("a record of version 2 has the same bytes and the same meaning", () => {
     writer.closed(7);
     writer.clusters(rows);
     for (const row of [0, 1, 2]) writer.row(rows, row, false);
-    for (const row of [1, 2]) rows.restate(row, 1, "finished", 50);
+    for (const row of [1, 2]) rows.restate(row, 1, "finished", 50, { startedMs: 40, count: 3 });
     writer.states(rows, [1, 2]);
     writer.mark("migrated");
   });
@@ -158,10 +170,10 @@ test("moved rows, unnamed rows and a lease that outlasts its job have the same b
     rows.restate(0, 4, "queued", rows.get(0, field.TIME_MS));
     writer.states(rows, [0], true);
   });
-  const source = "02030201d80404f4031200";
+  const source = "02030201d80404f403120800";
   const lane = "0491033f900300020e920308020604100002010077010072e0d403010301a006060e";
   const bits = "020001000000";
-  assert.equal(Buffer.from(record).toString("hex"), `${source}${lane}0d${bits}08080401${bits}`);
+  assert.equal(Buffer.from(record).toString("hex"), `${source}${lane}0d${bits}080804010000${bits}`);
   const state = replayed(Buffer.from(RECORD, "hex"), record);
   assert.deepEqual(state.groups.get(1)?.sources.get(-1)?.lanes.get(TROUBLED.key), outlasting);
   assert.deepEqual(state.rows.encode(0), rows.encode(0));
@@ -170,11 +182,21 @@ test("moved rows, unnamed rows and a lease that outlasts its job have the same b
 test("the numbers of states, spans and flags stay the same", () => {
   assert.equal(
     ROW_STATES.join(" "),
-    "free delayed queued retrying postponed redriven dead finished discarded cancelled deleted skipped",
+    "free delayed queued waiting retrying postponed redriven dead finished discarded cancelled deleted skipped",
   );
-  assert.equal(SPAN_KINDS.join(" "), "cancelled forgotten settled wanted");
-  const flags = [field.HAS_ID, field.HAS_TOKEN, field.WAS_DELAYED, field.HAS_LETTER];
-  assert.equal(flags.map(({ at, mask }) => `${at}:${mask}`).join(" "), "1:2 1:8 1:16 107:1");
+  assert.equal(SPAN_KINDS.join(" "), "cancelled forgotten settled wanted diverted");
+  const flags = [
+    field.HAS_ID,
+    field.HAS_TOKEN,
+    field.WAS_DELAYED,
+    field.IS_DIVERTED,
+    field.HAS_LETTER,
+    field.IS_CANCELLING,
+  ];
+  assert.equal(
+    flags.map(({ at, mask }) => `${at}:${mask}`).join(" "),
+    "1:2 1:8 1:16 1:64 113:1 113:8",
+  );
 });
 
 test("a migration that begins again discards what was replayed", () => {
@@ -252,14 +274,22 @@ test("the largest lane is within its estimate", () => {
 test("the largest group, source, span and row are within their estimates", () => {
   const most = Number.MAX_SAFE_INTEGER;
   const id = 2 ** 31;
-  const group = { ...GROUP, id, topicId: id, forgottenAddedMs: most, forgottenIndex: most };
+  const group = {
+    ...GROUP,
+    id,
+    topicId: id,
+    forgottenAddedMs: most,
+    forgottenIndex: most,
+    outcomesTopicId: most,
+    totals: { finished: most, dead: most, cancelled: most, unreported: most },
+  };
   const offsets = { cursor: most, skipped: most, deadBelow: most };
-  const source = { ...offsets, partition: 0xffff, lettersTopicId: id, replayedTo: 0 };
+  const source = { ...offsets, partition: 0xffff, lettersTopicId: id, replayedTo: most };
   const rows = someRows();
   const row = 2 ** 26;
   rows.decode(row, rows.encode(0));
   rows.set(row, field.GROUP_ID, id);
-  rows.set(row, field.TIME_MS, most);
+  for (const each of [field.TIME_MS, field.STARTED_MS, field.FAILURES]) rows.set(row, each, most);
   const span = { kind: "wanted", isAdded: true, from: 2 ** 52, to: most } as const;
   const items: [number, (writer: StateWriter) => void][] = [
     [codec.groupBytesMax(group), (writer) => writer.group(group)],

@@ -39,6 +39,7 @@ test("a job has its attempts, its error and the time of its next attempt", () =>
       state: "retrying",
       attempts: 1,
       error: "busy",
+      errorMessage: "busy",
       nextAttemptAtMs,
     });
     await rig.pass(500);
@@ -48,6 +49,7 @@ test("a job has its attempts, its error and the time of its next attempt", () =>
       state: "active",
       attempts: 2,
       error: "busy",
+      errorMessage: "busy",
     });
     await rig.report(resultOf(lease, "reject", { error: "no mailbox" }));
     await rig.until(() => rig.summary.deadRecords === 1);
@@ -56,6 +58,9 @@ test("a job has its attempts, its error and the time of its next attempt", () =>
       state: "dead",
       attempts: 2,
       error: "no mailbox",
+      errorMessage: "no mailbox",
+      startedAtMs: nextAttemptAtMs - 500,
+      endedAtMs: nextAttemptAtMs,
       letterOffset: 0,
     });
   }));

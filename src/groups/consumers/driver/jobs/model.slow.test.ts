@@ -93,7 +93,8 @@ class History {
 
   async #cancel(): Promise<void> {
     const job = this.#jobs[this.#below(this.#jobs.length || 1)];
-    if (job === undefined) return;
+    // `cancelled-jobs.test.ts` and the simulator cancel running jobs.
+    if (job === undefined || job.state === "active") return;
     const changed = await (await this.#rig.consumers.jobs()).cancel(KEY, job, CALLER);
     if (changed || !job.mayBeUnknown) {
       assert.equal(changed, ["waiting", "retrying"].includes(job.state));

@@ -28,7 +28,7 @@ function testQueue(title: string, run: (rig: Rig) => Promise<void>): void {
       withRig(async (rig) => {
         if (hasPriorities) {
           await rig.deleteTopic(KEY.topic);
-          const settings = { priorities: "true" };
+          const settings = { "priorities.enabled": "true" };
           await rig.replica.appends.changeTopic({
             kind: "create",
             name: KEY.topic,
