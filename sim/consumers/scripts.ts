@@ -7,7 +7,7 @@ import { CommittedLog } from "./log.ts";
 import { failure, type Server } from "./server.ts";
 import { Servers } from "./servers.ts";
 import { NO_FAULTS, Stage } from "./stage.ts";
-import { TOPIC } from "./worker.ts";
+import { SLEEP_MS, TOPIC } from "./worker.ts";
 
 const PLAN = { name: "billing", order: "partition", attempts: 3, leaseMs: 1_000 } as const;
 /** The seed decides whether and when an entry of the former leader arrives. */
@@ -55,10 +55,10 @@ class Script {
   }
 
   /** For the first record of the lease. */
-  report(server: Server, worker: string, outcome: WorkResult["outcome"]): void {
+  report(server: Server, worker: string, outcome: WorkResult["outcome"], delayMs?: number): void {
     if (this.lease === undefined) throw new Error("the poll has got no lease");
     const { lease, records } = this.lease;
-    this.#call(server, worker, [{ lease, offset: records[0]?.offset ?? 0, outcome }], 0);
+    this.#call(server, worker, [{ lease, offset: records[0]?.offset ?? 0, outcome, delayMs }], 0);
   }
 
   pass(ms: number): Promise<void> {
@@ -136,6 +136,37 @@ export function lateExpiry(): Promise<readonly Violation[]> {
     script.lead(third);
     script.poll(third, "two");
     await script.until(2_100);
+  });
+}
+
+/** Like `lateExpiry`, but the next leader finishes the record. */
+export function expiryAfterDone(): Promise<readonly Violation[]> {
+  return play(async (script, first, second, third) => {
+    await script.until(1_200);
+    script.report(second, "one", "done");
+    await script.until(1_250);
+    first.learn(second, script.servers.term);
+    await script.until(1_900);
+    script.lead(third);
+    await script.until(3_500);
+    script.poll(third, "two");
+    await script.until(3_700);
+  });
+}
+
+/** An operator ends the backoff of a record, and an election follows before any worker polls. */
+export function retryBeforeElection(): Promise<readonly Violation[]> {
+  return play(async (script, _first, second, third) => {
+    script.report(second, "one", "fail", SLEEP_MS);
+    await script.pass(200);
+    const retry = { group: PLAN.name, topic: TOPIC, retryAll: true };
+    second.consumers.table?.change(retry).catch(failure);
+    await script.pass(200);
+    script.lead(third);
+    script.poll(third, "two");
+    await script.pass(200);
+    if (script.lease !== undefined) return;
+    script.violations.push({ rule: "W7", message: "the record waits after its retry" });
   });
 }
 
