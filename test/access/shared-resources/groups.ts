@@ -327,7 +327,8 @@ export const GROUPS: Readonly<Record<string, Resource>> = {
       });
       const leader = await cluster.untilLed();
       const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
-      await using alice = new ClusterClient(follower.rpcAddress, {
+      // With a plain address, a client also calls the servers that it discovers, and each connection has its own share.
+      await using alice = new ClusterClient(`ipv4:${follower.rpcAddress}`, {
         clientId: from("alice").clientId,
       });
       await leader.replica.appends.append({ value: bytes("x") });
@@ -347,7 +348,7 @@ export const GROUPS: Readonly<Record<string, Resource>> = {
       await assert.rejects(alice.ask("GetJobState", { group: "g", offset: 0 }), FULL);
       const { clientId = "" } = from("bob");
       for (const { rpcAddress: address } of [leader, follower]) {
-        await using bob = new ClusterClient(address, { clientId });
+        await using bob = new ClusterClient(`ipv4:${address}`, { clientId });
         assert.equal((await bob.ask("GetJobState", { group: "g", offset: 0 })).state, "active");
         const response = await fetch(
           `http://${address}/v1/jobs/state?topic=default&group=g&offset=0`,
