@@ -5,7 +5,7 @@ import { CONSUMER_ORDERS, CONSUMERS_TOPIC, ProglogError } from "#base";
 import type { JobReport } from "#base";
 import { Delays } from "../delays/delays.ts";
 import { later, released, send } from "../testing/delays.ts";
-import { CALLER, cancelAll, die, statesOf } from "../testing/jobs.ts";
+import { addJob, CALLER, cancelAll, die, finish, statesOf, statesOfIds } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import type { Attachments } from "../attachments.ts";
@@ -309,3 +309,28 @@ test("after a leader change, a change is repeated only if its entry was not appe
     await rig.failOver();
     assert.equal(await statesOf(rig), "waiting cancelled cancelled");
   }));
+
+for (const [method, isChanged, state] of [
+  ["retry", false, "waiting"],
+  ["cancel", true, "cancelled"],
+] as const) {
+  test(`${method} by id returns ${isChanged} if a delayed job takes the id during the call`, (t) =>
+    withRig(async (rig) => {
+      await rig.work({ group: "owner" });
+      await addJob(rig, "a");
+      await finish(rig, 1, "owner");
+      await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: 60_000 }));
+      const command = t.mock.method(
+        Leadership.prototype,
+        "command",
+        async function (this: Leadership, run: () => unknown, owner?: string) {
+          command.mock.restore();
+          await addJob(rig, "a", { delayMs: 60_000 });
+          return this.command(run, owner);
+        },
+      );
+      const jobs = await rig.consumers.jobs();
+      assert.equal(await jobs[method](KEY, { jobId: "a" }, CALLER), isChanged);
+      assert.deepEqual([await statesOf(rig), await statesOfIds(rig, "a")], ["retrying", state]);
+    }));
+}
