@@ -114,6 +114,18 @@ test("an old held job is copied, and is then listed, read and run from its copy"
     assert.equal(rig.summary.skippedRecords, 0);
   }));
 
+test("a list and a lookup of the record fail if a job's copy cannot be read", (t) =>
+  withRig(async (rig) => {
+    await copyFirst(rig);
+    const lost = new ProglogError("DATA_LOSS", "the record is damaged");
+    t.mock.method(HeldRecords.prototype, "read", () => Promise.resolve("broken"));
+    t.mock.method(heldLog(rig), "read", () => Promise.reject(lost));
+    await rig.failOver();
+    const jobs = await rig.consumers.jobs();
+    await assert.rejects(listAll(rig, "retrying"), lost);
+    await assert.rejects(jobs.detailsOf(KEY, { offset: 0 }, CALLER), lost);
+  }));
+
 test("a job dies from its copy, and can be redriven", () =>
   withRig(async (rig) => {
     await copyFirst(rig);

@@ -64,6 +64,7 @@ async function storedOf(
   const original = await read(host, log, offset, caller);
   if (original === undefined && held !== undefined) {
     const found = await host.groups.use(held.group).records.fetch(held, offset);
+    if (found.kind === "unreadable") throw found.error;
     if (found.kind === "record") return { record: found.record, isWhole: true };
   }
   if (original !== undefined || letter === undefined || !caller.mayReadLetters()) return original;

@@ -226,6 +226,7 @@ export class JobList {
     const source = at === LETTERS ? undefined : this.#group?.partitions[log.partition];
     if (from < log.lowestOffset && source !== undefined) {
       const found = await groups.use(source.group).records.fetch(source, from);
+      if (found.kind === "unreadable") throw found.error;
       this.#page.readBytes +=
         found.kind === "record" ? limits.listedJobBytes + found.bytes : chunkBytesMin;
       const candidates =
