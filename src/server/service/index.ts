@@ -66,6 +66,7 @@ export {
   type LeaderSession,
   LeaderState,
   type Recovery,
+  type ScannedLog,
   scanTopic,
   StateGrowth,
 } from "./leader-state.ts";

@@ -210,13 +210,15 @@ export class StateGrowth {
   }
 }
 
+export type ScannedLog = Pick<PartitionReader, "lowestOffset" | "highWatermark" | "read">;
+
 /**
  * Reads an internal topic from the offset `from` to the high watermark, and calls `onBatch` for each batch. A batch can
  * begin before the requested offset, so `onBatch` must ignore records below the offset in its second argument. Resolves
  * with the offset at which a later scan should resume.
  */
 export async function scanTopic(
-  log: PartitionReader,
+  log: ScannedLog,
   signal: AbortSignal,
   nextTurn: () => Promise<void>,
   onBatch: (batch: Uint8Array, from: number) => void,

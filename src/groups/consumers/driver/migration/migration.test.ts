@@ -8,7 +8,7 @@ import {
   ProglogError,
 } from "#base";
 import type { RecordInput } from "#base";
-import type { Topics } from "#server/service";
+import type { PartitionReader, Topics } from "#server/service";
 import { keyOf } from "../delays/stored.ts";
 import { addJob, CALLER, die, holderOf, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
@@ -129,11 +129,12 @@ interface Damage {
   readonly error: ProglogError;
 }
 
-/** Starts a leader whose reads of a range fail, and migrates. Resolves with the number of skipped ranges. */
-async function migrateDespite(
+/** Starts a leader whose reads of a partition go through `read`. */
+function failOverWith(
   rig: Rig,
-  { topic, partition = 0, from, to, error }: Damage,
-): Promise<number> {
+  { topic, partition = 0 }: Pick<Damage, "topic" | "partition">,
+  read: (log: PartitionReader, offset: number) => Promise<readonly Uint8Array[]>,
+): Promise<unknown> {
   const overriding = <T extends object>(target: T, own: Partial<T>): T =>
     new Proxy(target, {
       get(_, name) {
@@ -145,16 +146,18 @@ async function migrateDespite(
     partition(at) {
       const log = rig.topics.partition(at);
       if (log?.topic !== topic || log.partition !== partition) return log;
-      return overriding(log, {
-        readCached: () => undefined,
-        read(offset) {
-          if (offset < from || offset >= to) return log.read(offset, 1);
-          return Promise.reject(error);
-        },
-      });
+      return overriding(log, { readCached: () => undefined, read: (offset) => read(log, offset) });
     },
   });
-  await rig.failOver({ topics });
+  return rig.failOver({ topics });
+}
+
+/** Starts a leader whose reads of a range fail, and migrates. Resolves with the number of skipped ranges. */
+async function migrateDespite(rig: Rig, damage: Damage): Promise<number> {
+  const { from, to, error } = damage;
+  await failOverWith(rig, damage, (log, offset) =>
+    offset < from || offset >= to ? log.read(offset, 1) : Promise.reject(error),
+  );
   await rig.work();
   await rig.failOver();
   return rig.events.filter((event) => event === "consumer.migration-incomplete").length;
@@ -230,31 +233,59 @@ test("the migration waits for an archive that is only unreachable", () =>
     assert.equal((await rig.read(CONSUMERS_TOPIC)).length, 1);
   }));
 
+/** Resolves with its name. */
+async function createDelayStore(rig: Rig): Promise<string> {
+  const name = delayedTopicOf(idOf(rig, KEY.topic));
+  const settings = delayedTopicSettings("");
+  await rig.replica.appends.changeTopic({
+    kind: "create",
+    name,
+    partitions: 3,
+    settings,
+    isOfServer: true,
+  });
+  return name;
+}
+
+function storeOldRow(rig: Rig, id: string, stage: number, offset: number): Promise<void> {
+  const value = Buffer.alloc(72).fill(" ", 56);
+  value.set([stage, 1]);
+  value.writeUIntLE(offset, 4, 6);
+  value.writeUIntLE(7, 10, 6);
+  return append(rig, delayedTopicOf(idOf(rig, KEY.topic)), 2, { key: keyOf(id), value });
+}
+
+test("id rows are read concurrently and once, and the last row of an id counts", () =>
+  withRig(async (rig) => {
+    const topic = await createDelayStore(rig);
+    const offsets = Array.from({ length: 32 }, (_, at) => at);
+    await rig.produce(offsets.map(String));
+    await storeOldGroup(rig, {});
+    for (const offset of offsets) await storeOldRow(rig, `id-${offset % 20}`, 1, offset);
+    const reads: number[] = [];
+    await failOverWith(rig, { topic, partition: 2 }, (log, offset) => {
+      reads.push(offset);
+      return log.read(offset, 1);
+    });
+    await rig.work();
+    assert.deepEqual(reads.slice(0, 4), [0, 8, 16, 24]);
+    assert.deepEqual(
+      reads.sort((one, other) => one - other),
+      offsets,
+    );
+    assert.deepEqual([await holderOf(rig, "id-11"), await holderOf(rig, "id-12")], [31, 12]);
+  }));
+
 test("damaged id rows free their ids, and their jobs still run", () =>
   withRig(async (rig) => {
-    const topic = delayedTopicOf(idOf(rig, KEY.topic));
-    const settings = delayedTopicSettings("");
-    await rig.replica.appends.changeTopic({
-      kind: "create",
-      name: topic,
-      partitions: 3,
-      settings,
-      isOfServer: true,
-    });
+    const topic = await createDelayStore(rig);
     await addJob(rig, "delayed", { delayMs: HOUR_MS });
     await rig.produce(["released", "kept"]);
     await storeOldGroup(rig, {});
-    const store = (id: string, stage: number, offset: number): Promise<void> => {
-      const value = Buffer.alloc(72).fill(" ", 56);
-      value.set([stage, 1]);
-      value.writeUIntLE(offset, 4, 6);
-      value.writeUIntLE(7, 10, 6);
-      return append(rig, topic, 2, { key: keyOf(id), value });
-    };
-    await store("released", 0, 0);
-    await store("released", 1, 0);
-    await store("delayed", 0, 0);
-    await store("kept", 1, 1);
+    await storeOldRow(rig, "released", 0, 0);
+    await storeOldRow(rig, "released", 1, 0);
+    await storeOldRow(rig, "delayed", 0, 0);
+    await storeOldRow(rig, "kept", 1, 1);
     assert.equal(
       await migrateDespite(rig, { topic, partition: 2, from: 1, to: 3, error: lost(3) }),
       1,

@@ -31,6 +31,7 @@ import type { PartitionReader } from "#server/service";
 import { ticketOfPosition } from "../adding/tickets.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { lowestOffsetsOf } from "../start.ts";
+import { readAhead } from "./read-ahead.ts";
 import { UnreadableRecords } from "./unreadable.ts";
 
 const JOB_ROWS_PARTITION = 2;
@@ -66,6 +67,7 @@ export async function convertRows(
     { topic: source.name, topicId: source.id, owner: creator },
     lowestOffsetsOf(topics, source),
   );
+  const ahead = readAhead(log, signal);
   const cursor = new RecordCursor();
   const unreadable = new UnreadableRecords(deps.observer, log);
   /** The ends of the ranges that could not be read, by their starts. */
@@ -85,7 +87,7 @@ export async function convertRows(
     };
     while (next < log.highWatermark) {
       try {
-        next = await scanTopic(log, signal, () => nextTurn(deps), onBatch, next);
+        next = await scanTopic(ahead, signal, () => nextTurn(deps), onBatch, next);
       } catch (caught) {
         const to = gaps.get(next) ?? unreadable.skip(caught, next);
         gaps.set(next, to);
