@@ -1,12 +1,13 @@
 /**
  * The last release runs random histories of jobs, and is killed. This version must report what the release reports, and
- * run the remaining jobs as the release does. That must also hold if the migration is interrupted.
+ * run the same remaining jobs in the documented order. That must also hold if a server is killed at any step of
+ * the migration, and for a restored archive.
  *
  * `MIGRATION_SEEDS=50` sets the number of histories, and `MIGRATION_FIRST_SEED=7` the first seed.
  */
 import assert from "node:assert/strict";
 import { cpSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { restoreDataDirectory } from "../../../src/agent/index.ts";
 import { CONSUMERS_TOPIC } from "../../../src/base/index.ts";
@@ -15,10 +16,13 @@ import { makeFolder } from "../../support/program.ts";
 import { until } from "../../support/until.ts";
 import { AgentProcess } from "../support/agent.ts";
 import { untilArchivedAt } from "../support/archived.ts";
+import { BEFORE_RISE, crash, CRASHES, WHILE_STORING } from "./migration/crashes.ts";
 import { History, Server } from "./migration/history.ts";
-import { differences, drain, orderDifferences, viewOf } from "./migration/outcomes.ts";
-import type { Runs, View } from "./migration/outcomes.ts";
-import { commandOf, installRelease, PRESENT } from "./upgrade.ts";
+import { orderDifferences } from "./migration/order.ts";
+import type { Runs } from "./migration/order.ts";
+import { differences, drain, viewOf } from "./migration/outcomes.ts";
+import type { View } from "./migration/outcomes.ts";
+import { installRelease, PRESENT } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
 const SEEDS = Number(process.env["MIGRATION_SEEDS"] ?? 6);
@@ -76,40 +80,26 @@ function untilMigrated({ client }: Server): Promise<void> {
   });
 }
 
-/** The last entry that each crash leaves in the log, from the entries of a migration without a crash. */
-async function crashPointsIn(dataDir: string): Promise<Record<string, number>> {
-  const lines = (await commandOf(PRESENT, "log", "dump", dataDir)).trim().split("\n");
-  const indexOf = (line = ""): number => (JSON.parse(line) as { index: number }).index;
-  const rise = lines.findLastIndex((line) => line.includes("feature_level"));
-  const later = lines.slice(rise);
-  const deletion = later.findIndex((line) => line.includes("removals"));
-  const stores = later.slice(0, deletion).filter((line) => line.includes(CONSUMERS_TOPIC));
-  assert.ok(rise > 0 && deletion > 0 && stores.length >= 3, later.join("\n"));
-  return {
-    "before the rise": indexOf(lines[rise]) - 1,
-    "after the rise": indexOf(lines[rise]),
-    "in the middle of the new state": indexOf(stores[1]),
-    "before the old state is deleted": indexOf(later[deletion]) - 1,
-  };
+function copyOf(dataDir: string, name: string): string {
+  const copy = join(dirname(dataDir), name);
+  // A killed server has left the socket of its lock, which cannot be copied.
+  cpSync(dataDir, copy, { recursive: true, filter: (path) => !statSync(path).isSocket() });
+  return copy;
 }
 
 test(`the jobs of ${SEEDS} random histories survive the migration`, async (t) => {
   const folder = makeFolder(t);
   const released = installRelease(folder);
   const archive = join(folder, "archive");
-  const archiving = ["--archive", archive];
   const killed = join(folder, "killed");
   const fill = async (server: Server): Promise<void> => {
     await Promise.all([addBulk(server, BULK_IDS), ...histories.map((each) => each.run(server))]);
     await untilArchivedAt(server.address);
   };
-  await withServer(released, killed, fill, archiving);
+  await withServer(released, killed, fill, ["--archive", archive]);
 
   // The release can know more outcomes before a restart than it has stored, so ask a restarted server.
-  const copy = join(folder, "copy");
-  // The killed server has left the socket of its lock, which cannot be copied.
-  cpSync(killed, copy, { recursive: true, filter: (path) => !statSync(path).isSocket() });
-  const expected = await withServer(released, copy, async (server) => ({
+  const expected = await withServer(released, copyOf(killed, "copy"), async (server) => ({
     views: await viewsOf(server),
     runs: await drainAll(server),
     lastViews: await viewsOf(server),
@@ -140,35 +130,22 @@ test(`the jobs of ${SEEDS} random histories survive the migration`, async (t) =>
     assertSame([...found, ...last.map((text) => `${text}, at the end`)]);
   };
 
-  const migrate = async (server: Server): Promise<void> => {
-    await untilMigrated(server);
-    await untilArchivedAt(server.address);
-  };
-  await withServer(PRESENT, killed, migrate, archiving);
-  const crashes = await crashPointsIn(killed);
-  await t.test("after a migration and a restart", () =>
-    withServer(PRESENT, killed, assertContinues),
-  );
-
-  // A crash leaves a prefix of the log, and so does a restore to an index.
-  const restore = async (name: string, index = 0): Promise<string> => {
-    const dataDir = join(folder, name);
-    const store = openStore(archive, { env: {} });
-    await restoreDataDirectory({ store, dataDir, target: { kind: "index", index } });
-    return dataDir;
-  };
-  for (const [when, index] of Object.entries(crashes)) {
+  for (const [when, step] of Object.entries(CRASHES)) {
     await t.test(`after a crash ${when}`, async () => {
-      const dataDir = await restore(when, index);
+      const dataDir = copyOf(killed, when);
+      await crash(dataDir, step);
+      if (step === BEFORE_RISE) {
+        const compare = (server: Server): Promise<string[]> => compareViews(server, expected.views);
+        assertSame(await withServer(released, copyOf(dataDir, "rolled back"), compare));
+      }
       // The restart shows that the state of the second migration has replaced that of the first.
-      if (when.includes("middle")) await withServer(PRESENT, dataDir, untilMigrated);
+      if (step === WHILE_STORING) await withServer(PRESENT, dataDir, untilMigrated);
       await withServer(PRESENT, dataDir, assertContinues);
     });
   }
-  await t.test("the release opens a restore to the entry before the rise", async () => {
-    const dataDir = await restore("rolled back", crashes["before the rise"]);
-    assertSame(
-      await withServer(released, dataDir, (server) => compareViews(server, expected.views)),
-    );
+  await t.test("after a restore of the release's archive", async () => {
+    const dataDir = join(folder, "restored");
+    await restoreDataDirectory({ store: openStore(archive, { env: {} }), dataDir });
+    await withServer(PRESENT, dataDir, assertContinues);
   });
 });

@@ -49,7 +49,7 @@ export function installRelease(folder: string): Version {
 
 /** Runs a command of a version without blocking the clients in this process. Rejects if it fails. */
 export async function commandOf({ main }: Version, ...args: readonly string[]): Promise<string> {
-  const options = { env: cleanEnvironment(), timeout: PATIENCE_MS };
+  const options = { env: cleanEnvironment(), timeout: PATIENCE_MS, maxBuffer: Infinity };
   return (await promisify(execFile)(process.execPath, [main, ...args], options)).stdout;
 }
 

@@ -1,7 +1,7 @@
 /** A random history of one topic's jobs, and the calls that look at its result on a server of either version. */
 import assert from "node:assert/strict";
 import { below, CONSUMER_ORDERS, hasCode, seededRandom } from "../../../../src/base/index.ts";
-import type { ConsumerOrder, Random } from "../../../../src/base/index.ts";
+import type { ConsumerOrder, GroupRange, Random } from "../../../../src/base/index.ts";
 import { ClusterClient, connect } from "../../../../src/clients/node/index.ts";
 import type { Client, JobReference } from "../../../../src/clients/node/index.ts";
 import { until } from "../../../support/until.ts";
@@ -50,6 +50,15 @@ export interface Group {
   readonly interrupted: Set<number>;
   /** Those that were leased from their dead letters. */
   readonly restarted: Set<number>;
+  /** In the order of the calls. */
+  readonly redrives: Redrive[];
+}
+
+interface Redrive {
+  /** The offsets of the dead letters. An earlier call may have had some of them. */
+  readonly letters: readonly GroupRange[];
+  /** The end of each partition at that time. */
+  readonly ends: readonly number[];
 }
 
 export function numberOf(record: JsonLease["records"][number] | undefined): number {
@@ -82,6 +91,7 @@ export class History {
       leases: [],
       restarted: new Set(),
       interrupted: new Set(),
+      redrives: [],
     }));
   }
 
@@ -99,10 +109,10 @@ export class History {
       [8, (group) => this.#lease(server, group)],
       [6, (group) => this.#report(server, group)],
       [36, (group) => this.#lease(server, group).then(() => this.#report(server, group))],
-      [6, (group) => this.#changeJob(server, group, "retryJob")],
-      [4, (group) => this.#changeJob(server, group, "cancelJob")],
+      [6, (group) => this.#retry(server, group)],
+      [4, (group) => this.#cancel(server, group)],
       [7, (group) => this.#settleLetters(server, group)],
-      [2, () => this.#release(server)],
+      [2, () => this.#releaseOne(server)],
       [1, (group) => this.#cancelAll(server, group)],
       [2, (group) => server.client.changeGroup(group.name, { retryAll: true })],
       [this.#isDestructive ? 4 : 0, (group) => this.#destroy(server, group)],
@@ -191,21 +201,67 @@ export class History {
     await until(async () => (await active()) <= before);
   }
 
-  async #changeJob({ client }: Server, group: Group, how: "retryJob" | "cancelJob"): Promise<void> {
+  async #retry(server: Server, group: Group): Promise<void> {
     if (this.jobs.length === 0) return;
     const { number, result } = this.#pick(this.jobs);
-    if (await client.topic(this.topic)[how](group.name, result)) {
-      this.#note(how, group.name, number);
+    const topic = server.client.topic(this.topic);
+    const { letterOffset: from } = await topic.jobState(group.name, result);
+    await this.#redrive(
+      server,
+      group,
+      from === undefined ? [] : [{ from, to: from + 1 }],
+      async () => {
+        if (await topic.retryJob(group.name, result)) this.#note("retryJob", group.name, number);
+      },
+    );
+  }
+
+  async #cancel({ client }: Server, group: Group): Promise<void> {
+    if (this.jobs.length === 0) return;
+    const { number, result } = this.#pick(this.jobs);
+    if (await client.topic(this.topic).cancelJob(group.name, result)) {
+      this.#note("cancelJob", group.name, number);
     }
   }
 
-  async #release({ client }: Server): Promise<void> {
+  /** Makes a call that redrives `ranges`, and notes where their jobs join the queue. */
+  async #redrive(
+    server: Server,
+    group: Group,
+    ranges: readonly GroupRange[],
+    call: () => Promise<unknown>,
+  ): Promise<void> {
+    const from = await endOf(server, this.#lettersOf(group), 0);
+    await call();
+    if (ranges.length === 0) return;
+    // The release may have copied the letters.
+    const copies = { from, to: await endOf(server, this.#lettersOf(group), 0) };
+    const letters = ranges.map((range) => ({ from: range.from, to: Math.min(range.to, from) }));
+    const ends = Array.from({ length: this.partitions }, (_, at) => endOf(server, this.topic, at));
+    group.redrives.push({ letters: [...letters, copies], ends: await Promise.all(ends) });
+  }
+
+  /** Makes a delayed job due, and waits until it is appended. Resolves with false if it is not delayed. */
+  async release({ client }: Server, { result }: Job): Promise<boolean> {
+    const topic = client.topic(this.topic, { partition: "all" });
+    const ends = async (): Promise<number> => {
+      let sum = 0;
+      for (let partition = 0; partition < this.partitions; partition++) {
+        sum += (await client.topic(this.topic, { partition }).offsets()).next;
+      }
+      return sum;
+    };
+    const before = await ends();
+    if (!(await topic.reschedule(result, { delayMs: 0 }))) return false;
+    await until(async () => (await ends()) > before);
+    return true;
+  }
+
+  async #releaseOne(server: Server): Promise<void> {
     const delayed = this.jobs.filter(({ isDelayed }) => isDelayed);
     if (delayed.length === 0) return;
-    const { number, result } = this.#pick(delayed);
-    if (await client.topic(this.topic).reschedule(result, { delayMs: 0 })) {
-      this.#note("due", number);
-    }
+    const job = this.#pick(delayed);
+    if (await this.release(server, job)) this.#note("due", job.number);
   }
 
   async #cancelAll({ client }: Server, group: Group): Promise<void> {
@@ -220,7 +276,9 @@ export class History {
     const from = this.#below(end);
     const ranges = [{ from, to: this.#pick([from + 1, from + 1, from + 2, end]) }];
     const change = this.#below(4) === 0 ? { discard: ranges } : { redrive: ranges };
-    await server.client.changeGroup(group.name, change);
+    await this.#redrive(server, group, change.redrive ?? [], () =>
+      server.client.changeGroup(group.name, change),
+    );
     this.#note("letters", group.name, change);
   }
 

@@ -1,9 +1,11 @@
-/** What a server reports about a history's jobs, how it runs the rest, and how the versions may differ. */
+/** What a server reports about a history's jobs, how the versions may differ in that, and how it runs the rest. */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import type { JobReference } from "../../../../src/clients/node/index.ts";
 import { endOf, numberOf } from "./history.ts";
 import type { Group, History, Job, Server } from "./history.ts";
+import { dueBy, laneOf, nameOf } from "./order.ts";
+import type { Run, Runs } from "./order.ts";
 
 const PAUSE_MS = 1_500;
 const PATIENCE_MS = 20_000;
@@ -89,15 +91,21 @@ export function differences(
     }
     const { waiting = 0, delayed = 0 } = counts;
     const moved = { waiting: waiting + behind.size, delayed: delayed - behind.size };
-    compare("counts", { ...counts, ...moved }, view.counts);
+    const expected: View["counts"] = { ...counts, ...moved };
+    const distance = ["waiting", "delayed", "retrying"].reduce(
+      (sum, state) => sum + Math.abs((expected[state] ?? 0) - (view.counts[state] ?? 0)),
+      0,
+    );
+    // Both versions count an erased job until the leader has checked it. The release even runs it if it was redriven.
+    const doubtful = [...history.erased.values()].filter(
+      (number) => group.restarted.has(number) || group.interrupted.has(number),
+    );
+    const { active, dead } = view.counts;
+    const isExplained =
+      distance <= doubtful.length && active === counts["active"] && dead === counts["dead"];
+    if (!isExplained) compare("counts", expected, view.counts);
   }
   return found;
-}
-
-/** The jobs of a lane run one at a time, and in order. Undefined if the job is in no such order. */
-function laneOf({ order }: Group, { partition, key }: Job): string | undefined {
-  if (order === "partition") return `${partition}`;
-  return order === "key" && key !== undefined ? `${partition} ${key}` : undefined;
 }
 
 /** Whether another job of this job's lane has run from its dead letter. */
@@ -110,17 +118,9 @@ function hasRedrivenPeer(history: History, group: Group, job: Job): boolean {
   );
 }
 
-interface Run {
-  readonly number: number;
-  readonly attempt: number;
-}
-
-/** The attempts that a worker has got in each phase of `drain`. */
-export type Runs = readonly (readonly Run[])[];
-
 /**
  * Finishes the held leases, the ready jobs, the sleeping ones and the dead ones, in that order and one at a time.
- * Returns the runs of each group. A phase waits for as many runs as `expected` has, or else ends after a pause.
+ * Returns the runs of each group. A phase waits for the runs that `expected` makes due, or else ends after a pause.
  */
 export async function drain(
   server: Server,
@@ -128,19 +128,27 @@ export async function drain(
   expected?: readonly Runs[],
 ): Promise<Runs[]> {
   const { client } = server;
-  const topic = client.topic(history.topic, { partition: "all" });
   const finish = async (group: Group, { lease, records }: Group["leases"][number]) => {
     const results = [{ lease, offset: records.at(-1)?.offset, outcome: "done" }];
     return (await history.work(server, group, { results })).refused;
   };
-  const runReady = async (group: Group, count?: number): Promise<Run[]> => {
+  const runReady = async (group: Group, awaited?: Set<string>): Promise<Run[]> => {
     const runs: Run[] = [];
     while (runs.length < RUNS_MAX) {
-      const waitMs = count === undefined ? PAUSE_MS : runs.length < count ? PATIENCE_MS : 0;
+      const waitMs = awaited === undefined ? PAUSE_MS : awaited.size > 0 ? PATIENCE_MS : 0;
       const { leases } = await history.work(server, group, { max_leases: 1, wait_ms: waitMs });
       const [lease] = leases;
       if (lease === undefined) break;
-      runs.push({ number: numberOf(lease.records[0]), attempt: lease.attempt });
+      const [record = assert.fail()] = lease.records;
+      const isRedriven = "topic" in lease && lease.topic !== history.topic;
+      const run = {
+        number: numberOf(record),
+        attempt: lease.attempt,
+        offset: record.offset,
+        isRedriven,
+      };
+      runs.push(run);
+      awaited?.delete(nameOf(run));
       assert.deepEqual(await finish(group, lease), []);
     }
     return runs;
@@ -150,60 +158,18 @@ export async function drain(
     const phases = history.groups.map(async (group, at) => {
       const earlier = all[at] ?? assert.fail();
       await prepare(group);
-      earlier.push(await runReady(group, expected?.[at]?.[earlier.length]?.length));
+      const old = expected?.[at];
+      const awaited = old && new Set(dueBy(history, group, old, earlier.length).map(nameOf));
+      for (const run of earlier.flat()) awaited?.delete(nameOf(run));
+      earlier.push(await runReady(group, awaited));
     });
     await Promise.all(phases);
   };
   await phase(async (group) => {
     for (const lease of group.leases) await finish(group, lease);
   });
-  for (const { isDelayed, result } of history.jobs) {
-    if (isDelayed) await topic.reschedule(result, { delayMs: 0 });
-  }
+  for (const job of history.jobs) if (job.isDelayed) await history.release(server, job);
   await phase(({ name }) => client.changeGroup(name, { retryAll: true }));
   await phase(({ name }) => client.redriveGroup(name));
   return all;
-}
-
-/**
- * Lists the groups for which the versions have run other attempts, or have run a lane's jobs in another order. A
- * redriven job is compared only with other redriven jobs: the release can run it late, or hold it up behind a
- * redriven job of another partition.
- */
-export function orderDifferences(
-  history: History,
-  old: readonly Runs[],
-  present: readonly Runs[],
-): string[] {
-  return history.groups.flatMap((group, at) =>
-    differencesIn(history, group, old[at] ?? [], present[at] ?? []),
-  );
-}
-
-function differencesIn(history: History, group: Group, old: Runs, present: Runs): string[] {
-  const erased = new Set(history.erased.values());
-  const summaryOf = (phases: Runs): unknown => {
-    const sequences = new Map<string, string[]>();
-    for (const { number, attempt } of phases.flat()) {
-      if (erased.has(number)) continue;
-      const job = history.jobs[number] ?? assert.fail();
-      const isRedriven = group.restarted.has(number);
-      const isAlone = isRedriven || group.interrupted.has(number);
-      const lane = laneOf(group, job) ?? (isAlone ? `job ${number}` : `${job.partition}`);
-      const name = `${lane} ${isRedriven}`;
-      sequences.set(name, [...(sequences.get(name) ?? []), `${number}#${attempt}`]);
-    }
-    // Without an order, nothing holds up an urgent job.
-    const hasFixedTurns = history.hasPriorities && group.order === "none";
-    const priorities = phases.map((runs) =>
-      runs
-        .filter(({ number }) => hasFixedTurns && !group.restarted.has(number))
-        .map(({ number }) => history.jobs[number]?.partition),
-    );
-    return { sequences, priorities };
-  };
-  if (isDeepStrictEqual(summaryOf(old), summaryOf(present))) return [];
-  const textOf = (phases: Runs): string =>
-    phases.map((runs) => runs.map((run) => `${run.number}#${run.attempt}`).join(" ")).join(" | ");
-  return [`${group.name} (${group.order}): ${textOf(old)} -> ${textOf(present)}`];
 }
