@@ -14,9 +14,11 @@ import {
   JOB_TABLE_LEVEL,
   ProglogError,
   systemClock,
+  unlessAborted,
 } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { Consumers } from "../../src/groups/consumers/driver/index.ts";
+import { StateLog } from "../../src/groups/consumers/driver/state-log.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
 import { runCli } from "../support/server.ts";
 
@@ -144,6 +146,20 @@ test("a voter with the previous release gets the leadership, but not right after
   clock.mock.restore();
   await until(handsOver);
   assert.equal(old.replica.levels.current, BASE_LEVEL);
+});
+
+test("a voter with the previous release gets the leadership before the jobs are converted", async (t) => {
+  const { cluster, leader } = await upgrading(t, [NEW, NEW, OLD]);
+  const [, next = assert.fail(), old = assert.fail()] = cluster.agents;
+  t.mock.method(StateLog.prototype, "load", (signal: AbortSignal) =>
+    unlessAborted(new Promise(() => undefined), signal),
+  );
+  const topic = { kind: "create", name: CONSUMERS_TOPIC, isOfServer: true } as const;
+  await leader.replica.appends.changeTopic({ ...topic, settings: CONSUMERS_TOPIC_SETTINGS });
+  // In this process, the older voter has the new engine too.
+  t.mock.method(old.jobLevel, "handBack", () => undefined);
+  await cluster.lead(next);
+  await until(() => old.replica.isLeading);
 });
 
 test("a failed offer of the leadership is not repeated immediately", async (t) => {

@@ -103,10 +103,14 @@ export class JobLevel {
       else if (outcome !== undefined && this.isReached()) return;
     }
     const { pause } = this;
-    // Do not await the transfer, because it waits for the calls that this rejection ends.
-    if (pause !== undefined) detach(this.#offerLeadership());
+    if (pause !== undefined) this.handBack();
     const message = pause ? `${pause.message}: ${pause.remedy}` : `${PAUSED}, but ${reason}`;
     throw new ProglogError("NOT_LEADER", message, { notAppended: true });
+  }
+
+  /** Starts to transfer the leadership to a voter with the previous release. The transfer waits for running calls. */
+  handBack(): void {
+    detach(this.#offerLeadership());
   }
 
   async #rise(): Promise<{ readonly failure?: ProglogError }> {

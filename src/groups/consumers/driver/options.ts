@@ -71,9 +71,10 @@ export interface ConsumersOptions {
   readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
   /**
    * The log's rise to `JOB_TABLE_LEVEL`. `raise` resolves once that level is committed. Otherwise it rejects with a
-   * retryable error for the clients, and can be called again. Default: always reached.
+   * retryable error for the clients, and can be called again. `handBack` offers the leadership to a voter with
+   * the previous release, if there is one. Default: always reached.
    */
-  readonly level?: { isReached(): boolean; raise(): Promise<void> } | undefined;
+  readonly level?: { isReached(): boolean; raise(): Promise<void>; handBack?(): void } | undefined;
   /** Default: no Kafka groups. */
   readonly kafkaGroups?: KafkaGroups | undefined;
   readonly clock: Clock;
