@@ -133,10 +133,15 @@ export function isNewer(rows: Rows, row: number = NO_ROW, other: number): boolea
   return (difference || rows.entryOf(row).index - rows.entryOf(other).index) > 0;
 }
 
-/** The order of a key's held rows. A job that has started keeps its turn among those with its place. */
+/**
+ * The order of a key's held rows. Among the redriven jobs with one place, a job that has started keeps its turn. They
+ * all come before the record at that offset, which release 0.9.0 may have started first.
+ */
 export function byPlace(rows: Rows, row: number, other: number): number {
-  const turnOf = (each: number): number =>
-    rows.stateOf(each) === "redriven" ? rows.get(each, TIME_MS) : 0;
+  const turnOf = (each: number): number => {
+    if (rows.stateOf(each) === "redriven") return rows.get(each, TIME_MS);
+    return rows.get(each, PLACE) === rows.get(each, OFFSET) ? Number.MAX_SAFE_INTEGER : 0;
+  };
   return rows.get(row, PLACE) - rows.get(other, PLACE) || turnOf(row) - turnOf(other);
 }
 

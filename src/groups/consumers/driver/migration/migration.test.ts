@@ -5,6 +5,7 @@ import {
   delayedTopicOf,
   delayedTopicSettings,
   encodeBatch,
+  hashBytes,
   ProglogError,
 } from "#base";
 import type { RecordInput } from "#base";
@@ -83,9 +84,9 @@ async function append(
   await rig.topics.appendAll([{ to, batch }], { isChecked: true, isOfServer: true });
 }
 
-/** A lane of one record without a key. With `notBeforeMs`, it has failed once. */
-function oldLane(offset: number, notBeforeMs = 0): number[] {
-  const head = [4, ...varints(-1 - offset), notBeforeMs > 0 ? 5 : 1, ...varints(offset, 1, 1, 1)];
+/** A lane of one record, by default without a key. With `notBeforeMs`, it has failed once. */
+function oldLane(offset: number, notBeforeMs = 0, key = -1 - offset): number[] {
+  const head = [4, ...varints(key), notBeforeMs > 0 ? 5 : 1, ...varints(offset, 1, 1, 1)];
   return notBeforeMs > 0 ? [...head, ...varints(0, 0, 1, 0, 0, notBeforeMs), 1, 0, 120] : head;
 }
 
@@ -96,6 +97,8 @@ interface OldSources {
     readonly cursor: number;
     readonly redriveTo: number;
     readonly lanes: readonly number[];
+    /** The end of the partition at the redrive. */
+    readonly end?: number;
   };
 }
 
@@ -108,6 +111,9 @@ async function storeOldGroup(
   const text = (name: string): number[] => [name.length, 0, ...Buffer.from(name)];
   const names = [...text(KEY.group), ...text(KEY.topic)];
   const items = [1, 1, ...varints(1), ...names, ...varints(idOf(rig, KEY.topic)), 0, 0, 0, 0, 0, 0];
+  if (letters?.end !== undefined) {
+    items.push(9, ...varints(1, 1, 0, letters.redriveTo, 1, letters.end));
+  }
   items.push(3, ...varints(1, 0, cursor, 0, 0, 0), 1, ...lanes);
   const outcomes = varints(0, 0, 0, 0);
   if (letters !== undefined) {
@@ -200,6 +206,21 @@ test("a retrying job keeps its error and its time, and nothing is stored before 
     assert.deepEqual([attempts, error], [1, "x"]);
     await rig.pass(HOUR_MS);
     assert.deepEqual(offsetsOf([await rig.leaseOne({ waitMs: 30_000 })]), [1]);
+  }));
+
+test("a redriven job does not wait for the retry of the next record with its key", () =>
+  withRig(async (rig) => {
+    const key = Buffer.from("k");
+    await rig.produce([{ key, value: Buffer.from("redriven") }]);
+    await die(rig);
+    await rig.produce([{ key, value: Buffer.from("retrying") }]);
+    await storeOldGroup(rig, {
+      cursor: 2,
+      lanes: oldLane(1, Math.floor(rig.clock.now()), hashBytes(key, 0, key.length)),
+      letters: { cursor: 0, redriveTo: 1, lanes: [], end: 1 },
+    });
+    await rig.failOver();
+    assert.deepEqual(await runAll(rig, 2), ["redriven", "retrying"]);
   }));
 
 /** Of 40 dead letters, the first four were redriven. Letter 0 has finished, and 1 is in a lane. */
