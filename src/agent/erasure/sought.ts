@@ -1,9 +1,10 @@
 /** Defines `Sought`, the criteria for the records to erase. Servers exchange these criteria as JSON. */
 import { limits, sourcesOf } from "#base";
-import type { RecordCursor } from "#base";
+import type { RecordCursor, RecordHeader } from "#base";
 import {
   decodeRelease,
   decodeTerms,
+  keyDigestOf,
   keyOfPending,
   originOfLetter,
   positionOfError,
@@ -98,15 +99,19 @@ export function testsOf(
   const isOrigin = (name: string): boolean =>
     sought.names.includes(name) ||
     (table.named(name) === undefined && sourcesOf(name).includes(topic));
+  const digest = keyDigestOf(key);
+  const isDigest = ({ key: name, value }: RecordHeader): boolean =>
+    name === digest.key && value !== null && digest.value.equals(value);
   // A matching key is not enough: the headers must also show that the dead letter came from the searched topic. A
   // dead-letter topic can contain unrelated records with the same key, either appended directly by a client or
   // dead-lettered from another source topic.
   const isLetter: RecordTest = (record) => {
     const isKeyless = record.keyStart < 0;
     if (record.headerCount === 0 || !(isKeyless || hasKey(record))) return false;
-    const origin = originOfLetter(record.headers());
+    const headers = record.headers();
+    const origin = originOfLetter(headers);
     if (!isOrigin(origin.topic)) return false;
-    return !isKeyless || (origin.isOmitted && isErased(origin));
+    return !isKeyless || (origin.isOmitted && isErased(origin)) || headers.some(isDigest);
   };
   const isDelayed: RecordTest = (record) => {
     const later = keyOfPending(record);

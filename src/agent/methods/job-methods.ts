@@ -84,7 +84,7 @@ function callerOf(
   access: CallAccess | undefined,
   sender: Sender,
   hasGate: boolean,
-): JobChanger & { readonly mayReadOutcomes: () => boolean } {
+): JobChanger {
   const { consume, produce, changeGroup } = OPERATIONS;
   const mayRead = (derived: string): boolean =>
     access?.withPermission(consume).allows(derived) ?? !hasGate;

@@ -500,7 +500,7 @@ export interface EraseKeyRequest {
 
 /** The counts exclude previously erased records. */
 export interface ErasedKey {
-  /** The number of records erased in the topic, including tombstones, delayed records, and records in open and aborted transactions. */
+  /** The number of records erased in the topic, including tombstones, delayed records, outcomes, and records in open and aborted transactions. */
   readonly records: number;
   /** The number of dead letters that were erased. */
   readonly deadLetters: number;
@@ -1797,7 +1797,7 @@ export interface ControlMethods {
   GetJob: { readonly request: GetJobStateRequest; readonly response: GetJobResponse };
   /** Waits until at least one of the given jobs is finished, dead, cancelled or unknown. It needs the permission `consume`. */
   WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
-  /** Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord. */
+  /** Stops an unfinished job. A running job ends when its worker reports it, or its lease expires. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord. */
   CancelJob: { readonly request: CancelJobRequest; readonly response: JobChange };
   /** Redrives a dead job, or runs a retrying or postponed job now. It needs the same permissions as RedriveGroup. */
   RetryJob: { readonly request: RetryJobRequest; readonly response: JobChange };

@@ -29,3 +29,4 @@ export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";
 export { isDamage } from "./state-log.ts";
 export type { JobChanger } from "./jobs/job-changes.ts";
+export { keyDigestOf } from "./outcomes/outcomes.ts";

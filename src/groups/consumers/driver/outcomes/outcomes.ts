@@ -2,8 +2,9 @@
  * Appends how each job ends to its group's outcomes topic, in the entry that ends it. The cancelled jobs that get no
  * outcome of their own are counted in `Totals.unreported`, and then in one summary.
  */
+import { createHash } from "node:crypto";
 import { outcomesTopicOf } from "#base";
-import type { RecordInput, StoredOutcome } from "#base";
+import type { RecordHeader, RecordInput, StoredOutcome } from "#base";
 import { field, isUnfinished, positionOf, transitions } from "#groups/consumers/core";
 import type { Context, Group } from "#groups/consumers/core";
 import type { PartitionReader, Topics } from "#server/service";
@@ -17,6 +18,8 @@ export interface Identity {
   readonly id: string;
   readonly tenant: string;
   readonly key: Uint8Array | null;
+  /** Replaces a key that is too large to copy. */
+  readonly keyDigest?: RecordHeader;
   readonly timestampMs: number;
 }
 
@@ -30,8 +33,16 @@ export interface Ending {
 
 export function identityOf(record: RecordInput): Identity {
   const { key = null, timestampMs = 0 } = record;
-  const kept = key === null || key.length > limits.unfitKeyBytesMax ? null : Buffer.from(key);
-  return { id: jobIdIn(record), tenant: tenantIn(record), key: kept, timestampMs };
+  const job = { id: jobIdIn(record), tenant: tenantIn(record), key: null, timestampMs };
+  if (key === null) return job;
+  if (key.length > limits.unfitKeyBytesMax) return { ...job, keyDigest: keyDigestOf(key) };
+  return { ...job, key: Buffer.from(key) };
+}
+
+/** The header by which an erasure finds the outcomes that lack their key. */
+export function keyDigestOf(key: Uint8Array): RecordHeader & { readonly value: Buffer } {
+  const digest = createHash("sha256").update(key).digest("hex");
+  return { key: "proglog-key-sha256", value: Buffer.from(digest) };
 }
 
 /** An upper bound on what the outcome adds to an entry. */
@@ -91,6 +102,7 @@ export class Outcomes {
     const text = JSON.stringify(outcome);
     const value = result === undefined ? text : `${text.slice(0, -1)},"result":${result}}`;
     const headers = originHeaders(group, isPlaced ? { partition, offset } : undefined);
+    if (job.keyDigest !== undefined) headers.push(job.keyDigest);
     const attachment = this.#attachmentOf(group, {
       key: job.key,
       value: Buffer.from(value),

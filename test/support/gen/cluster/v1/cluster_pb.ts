@@ -1858,8 +1858,8 @@ export const EraseKeyRequestSchema: GenMessage<EraseKeyRequest> = /*@__PURE__*/
  */
 export type EraseKeyResponse = Message<"cluster.v1.EraseKeyResponse"> & {
   /**
-   * The number of records erased in the topic, including tombstones, delayed records, and records in open and aborted
-   * transactions.
+   * The number of records erased in the topic, including tombstones, delayed records, outcomes, and records in open and
+   * aborted transactions.
    *
    * @generated from field: uint64 records = 1;
    */
@@ -6471,8 +6471,8 @@ export const Cluster: GenService<{
     output: typeof EndedJobsSchema;
   },
   /**
-   * Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission
-   * `produce`. Other jobs need the same permission as SkipRecord.
+   * Stops an unfinished job. A running job ends when its worker reports it, or its lease expires. A delayed job is
+   * cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord.
    *
    * @generated from rpc cluster.v1.Cluster.CancelJob
    */
