@@ -138,7 +138,7 @@ function readOutput(json: unknown, path: string, reader: BodyReader): WorkOutput
   const change = readChange(OUTPUT_FIELDS, json, path, reader);
   const { topic } = change as WorkOutput;
   const { record, partition, assumesPriorities, id, delayMs, atMs, cancel, jobId } = change;
-  const isPlain =
-    record !== undefined && cancel !== true && (id ?? delayMs ?? atMs ?? jobId) === undefined;
+  const hasTerms = (id ?? delayMs ?? atMs ?? jobId ?? change.tenant) !== undefined;
+  const isPlain = record !== undefined && cancel !== true && change.replace !== true && !hasTerms;
   return isPlain ? { topic, partition, assumesPriorities, record } : delayedOutput(topic, change);
 }

@@ -11,6 +11,7 @@ export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = {
   partition: WHOLE,
   id: SHORT_TEXT,
   job_id: SHORT_TEXT,
+  tenant: SHORT_TEXT,
 };
 
 const change = bodyOf("ScheduleChange", {
