@@ -132,7 +132,13 @@ for (const kind of ["node", "browser"] as const) {
     );
     assert.deepEqual(await drain(), ["7"]);
     for (const status of await Promise.all(waits)) {
-      assert.deepEqual(status, { state: "finished", jobId: "7", partition: 0, offset: 1 });
+      assert.deepEqual(status, {
+        state: "finished",
+        jobId: "7",
+        partition: 0,
+        offset: 1,
+        attempts: 1,
+      });
     }
     assert.equal((await jobs.produce(JOB, { jobId: 7 })).duplicate, false);
     assert.deepEqual(
@@ -329,13 +335,14 @@ for (const kind of ["node", "browser"] as const) {
           const expected = JSON.stringify(keys.map((_, offset) => step + offset));
           await until(async () => (await shown()) === expected, `the progress is not ${expected}`);
         }
-        assert.equal(await jobs.cancelJob(GROUP, first), false);
+        assert.equal(await jobs.cancelJob(GROUP, first), true);
       } finally {
         done.resolve();
         await worker;
       }
       void first.progress(100);
-      assert.equal((await jobs.jobState(GROUP, first)).progress, undefined);
+      const { state, progress } = await jobs.jobState(GROUP, first);
+      assert.deepEqual([state, progress], ["cancelled", undefined]);
     });
   }
 }

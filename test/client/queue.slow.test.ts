@@ -97,7 +97,9 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
         await progress({ done: 1 });
         seen.push({ id, data, key, priority, attempt }, await queue.get(id));
       });
-      assert.deepEqual(await queue.wait("ada"), { state: "finished", ...fields });
+      const times = { startedAt: new Date(server.now()), endedAt: new Date(server.now()) };
+      const finished = { state: "finished", attempts: 1, ...times, ...fields };
+      assert.deepEqual(await queue.wait("ada"), finished);
       assert.deepEqual(seen, [
         { data: "hello", attempt: 1, ...options },
         { state: "active", attempts: 1, progress: { done: 1 }, ...fields },
@@ -107,7 +109,7 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
 
       assert.equal((await queue.add("second", { id: "ada" })).duplicate, false);
       assert.equal((await queue.get("ada"))?.data, "second");
-      assert.deepEqual(await queue.get(first), { state: "finished", ...fields });
+      assert.deepEqual(await queue.get(first), finished);
       assert.equal(await queue.cancel(first), false);
       assert.match((await queue.add("third")).id, UUID);
       for (const id of ["unused", "proglog:0:99", "proglog:99:0", "proglog:x", "proglog:a.b"]) {
@@ -284,10 +286,10 @@ for (const kind of ["node", "browser", "node with a leader kill"] as const) {
       for (const id of ["waiting", "postponed", "retrying1"]) {
         assert.equal(await queue.reschedule(id, { delayMs: 1 }), false, id);
       }
-      for (const id of ["active", "finished"]) {
-        assert.deepEqual([await queue.cancel(id), await queue.retry(id)], [false, false], id);
+      assert.equal(await queue.cancel("finished"), false);
+      for (const id of ["active", "finished", "waiting"]) {
+        assert.equal(await queue.retry(id), false, id);
       }
-      assert.equal(await queue.retry("waiting"), false);
       for (const id of ["waiting", "delayed1", "retrying1", "dead1"]) {
         assert.deepEqual([await queue.cancel(id), await queue.cancel(id)], [true, false], id);
         assert.equal((await queue.wait(id)).state, id === "dead1" ? "dead" : "cancelled");
