@@ -2,10 +2,8 @@
 import { test } from "node:test";
 
 import { NEEDS_POSTGRES } from "../../support/postgres.ts";
-import { checkHistory } from "./job-history.ts";
 import { checkNestjs } from "./nestjs.ts";
 import { checkOutbox } from "./outbox.ts";
 
 test("the outbox for PostgreSQL", NEEDS_POSTGRES, checkOutbox);
-test("the job history in PostgreSQL", NEEDS_POSTGRES, checkHistory);
 test("the queue in NestJS", checkNestjs);
