@@ -143,7 +143,7 @@ const METERED_MIB = {
 
 const COUNTS = {
   /**
-   * The rows of the job table, at about 160 bytes each, and its spans. It limits only new ids: a leader with
+   * The rows of the job table, at about 170 bytes each, and its spans. It limits only new ids: a leader with
    * less memory than its predecessor still loads all unfinished ones.
    */
   jobRows: [150_000, 500_000, 1_200_000, 2_000_000],

@@ -55,9 +55,12 @@ function apply(source: Source, kind: SpanKind, range: GroupRange, isAdded: boole
   else spans.delete(range);
   context.spans.add(owner, spans.rangeCount - before);
   if (kind !== "cancelled" && kind !== "diverted") return;
-  if (isAdded) return source.hidden.add(range);
-  source.hidden.delete(range);
-  hideSpans(source, range);
+  if (isAdded) {
+    source.hidden.add(range);
+  } else {
+    source.hidden.delete(range);
+    hideSpans(source, range);
+  }
 }
 
 /** Adds the cancelled and diverted offsets in a range to `Source.hidden`. */

@@ -23,3 +23,20 @@ test("a large record does not outlive its chunk", async () => {
   new Collector().collect();
   assert.equal(memory.deref()?.byteLength, undefined);
 });
+
+test("a lookup parses only the neighbours of its record", () => {
+  const batch = encodeBatch(
+    Array.from({ length: 1_000 }, (_, at) => ({ value: Buffer.from(`${at}`) })),
+    { nowMs: 1 },
+  );
+  const rangesAt = (offset: number): string[] =>
+    Array.from(
+      chunksOf({ isErased: () => false }, [{ batch, records: undefined }], offset, true),
+      (chunk) => {
+        const found = chunk.recordAt(offset);
+        assert.ok(found.kind === "record");
+        return `${chunk.from}-${chunk.to} ${Buffer.from(found.record.value ?? []).toString()}`;
+      },
+    );
+  assert.deepEqual([3, 500, 999].flatMap(rangesAt), ["0-128 3", "436-564 500", "935-1000 999"]);
+});

@@ -60,7 +60,10 @@ export class Chunk implements KeyRange {
   readonly #gapEnds: number[] = [];
   readonly #gapSums: number[] = [];
 
-  constructor(from: number) {
+  readonly #recordsMax: number;
+
+  constructor(from: number, recordsMax: number = limits.chunkRecordsMax) {
+    this.#recordsMax = recordsMax;
     this.from = this.to = from;
   }
 
@@ -72,7 +75,7 @@ export class Chunk implements KeyRange {
 
   get isFull(): boolean {
     const bytes = this.#length + this.#unfitBytes;
-    return bytes >= limits.chunkBytesMax || this.offsets.length >= limits.chunkRecordsMax;
+    return bytes >= limits.chunkBytesMax || this.offsets.length >= this.#recordsMax;
   }
 
   gapsBelow(offset: number): number {
@@ -181,18 +184,20 @@ function responseBytes({ contentBytes, headerCount }: RecordCursor): number {
 
 /**
  * Splits consecutive batches into chunks, one of which contains `offset`. The work between yields is short. Throws
- * `CORRUPT_BATCH`.
+ * `CORRUPT_BATCH`. With `isLookup`, only the neighbours of `offset` are parsed, because a batch can have thousands of records.
  */
 export function* chunksOf(
   log: Erased,
   batches: readonly OpenedBatch[],
   offset: number,
+  isLookup = false,
 ): Generator<Chunk, void> {
   const [first] = batches;
   if (first === undefined) return;
   const isLarge = (first.records ?? first.batch).length > memoryPlan().largeBatchKeptBytes;
-  const from = isLarge ? offset : Math.min(offset, batchBaseOffset(first.batch));
-  let chunk = new Chunk(from);
+  const earliest = isLarge ? offset : isLookup ? offset - limits.lookupRecords / 2 : 0;
+  const from = Math.min(offset, Math.max(earliest, batchBaseOffset(first.batch)));
+  let chunk = new Chunk(from, isLookup ? limits.lookupRecords : undefined);
   let keptBytes = 0;
   for (const { batch, records } of batches) {
     if (!isEmptiedBatch(batch)) {
@@ -202,7 +207,8 @@ export function* chunksOf(
       while (!chunk.fill(cursor, leaderEpoch, log)) {
         yield chunk.seal();
         keptBytes += chunk.memoryBytes;
-        if (keptBytes >= memoryPlan().largeBatchKeptBytes && chunk.to > offset) return;
+        if ((isLookup || keptBytes >= memoryPlan().largeBatchKeptBytes) && chunk.to > offset)
+          return;
         chunk = new Chunk(chunk.to);
       }
       chunk.addGap(batchEndOffset(batch));

@@ -95,6 +95,7 @@ export class RecordCache {
     readBytes: number,
     sender: Sharer,
     group: object = log,
+    isLookup = false,
   ): Promise<void> {
     const own = this.#groupSlots.get(group) ?? {
       reads: new Semaphore(limits.consumerReadsMax),
@@ -102,7 +103,7 @@ export class RecordCache {
     };
     this.#groupSlots.set(group, own);
     const small = (): Promise<Large | undefined> =>
-      this.#reads.run(() => this.#loadSmall(log, offset, readBytes, sender), sender);
+      this.#reads.run(() => this.#loadSmall(log, offset, readBytes, sender, isLookup), sender);
     const kind = await withFetches(() => own.reads.run(small), sender);
     if (kind === undefined) return;
     const large = (): Promise<void> =>
@@ -121,6 +122,7 @@ export class RecordCache {
     offset: number,
     readBytes: number,
     sender: Sharer,
+    isLookup: boolean,
   ): Promise<Large | undefined> {
     if (!this.#lacks(log, offset)) return undefined;
     const { erasures } = log;
@@ -133,7 +135,7 @@ export class RecordCache {
       if (turn?.isWaiting === true) return isCompressed(first) ? "compressed" : "plain";
       const opened = await this.#openSmall(batches, readBytes, sender);
       if (opened.length === 0) return "compressed";
-      const chunks = await this.#parse(log, opened, offset);
+      const chunks = await this.#parse(log, opened, offset, isLookup && !isCompressed(first));
       if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
       return undefined;
     } finally {
@@ -223,13 +225,14 @@ export class RecordCache {
     log: PartitionReader,
     batches: readonly OpenedBatch[],
     offset: number,
+    isLookup = false,
   ): Promise<Chunk[]> {
     const chunks: Chunk[] = [];
     // Yield explicitly, because a read served from the log's cache does not yield to the event loop.
     await nextTurn(this.#deps);
-    for (const chunk of chunksOf(log, batches, offset)) {
+    for (const chunk of chunksOf(log, batches, offset, isLookup)) {
       chunks.push(chunk);
-      if (chunk.isFull) await nextTurn(this.#deps);
+      if (chunk.isFull && !isLookup) await nextTurn(this.#deps);
     }
     return chunks;
   }

@@ -18,7 +18,6 @@ import type { WorkCaller } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import { keyOf } from "../delays/stored.ts";
 import { logOf } from "../gone-heads.ts";
-import { headReadBytes } from "../limits.ts";
 import { readChunk } from "../read-chunk.ts";
 import type { ReferencesHost } from "./references.ts";
 
@@ -88,7 +87,7 @@ async function isCompacted(
 ): Promise<boolean> {
   const log = logOf(deps.topics, homeOf(owner, row));
   if (log === undefined || offset >= log.stableOffset) return false;
-  const chunk = await readChunk(cache, log, offset, { readBytes: headReadBytes, sender });
+  const chunk = await readChunk(cache, log, offset, { sender });
   return chunk?.recordAt(offset).kind === "gone";
 }
 

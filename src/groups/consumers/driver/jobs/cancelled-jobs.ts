@@ -36,7 +36,10 @@ function endDelayed(delays: Delays, entry: Attachments, group: Group, row: numbe
   const id = pendingIdOf({ key: rows.nameOf(row), ticket: rows.get(row, field.TICKET) });
   const tombstone = records?.isOpen === true ? [records.tombstone(keyOf(id))] : undefined;
   if (tombstone === undefined) return;
-  if (!entry.fit(tombstone)) return group.wake();
+  if (!entry.fit(tombstone)) {
+    group.wake();
+    return;
+  }
   entry.add(tombstone);
   transitions.end(group, row, "cancelled");
 }

@@ -4,7 +4,6 @@ import type { GetJobResponse, JobContent, JobReport, RecordInput } from "#base";
 import type { PartitionReader } from "#server/service";
 import { originOfLetter } from "../dead-letters/dead-letter.ts";
 import { decodeDelayReceipt } from "../adding/tickets.ts";
-import { headReadBytes } from "../limits.ts";
 import type { JobHost } from "./job-host.ts";
 import type { Finding, JobCaller } from "./job-lookup.ts";
 import { jobIdIn, tenantIn } from "../adding/job-headers.ts";
@@ -82,7 +81,7 @@ export async function read(
   sender: JobCaller,
 ): Promise<Stored | undefined> {
   if (offset >= log.stableOffset) return undefined;
-  const chunk = await readChunk(groups.cache, log, offset, { readBytes: headReadBytes, sender });
+  const chunk = await readChunk(groups.cache, log, offset, { sender });
   const found = log.isErased(offset) ? undefined : chunk?.recordAt(offset);
   if (found?.kind !== "record" && found?.kind !== "unfit") return undefined;
   return { record: found.record, isWhole: found.kind === "record" };

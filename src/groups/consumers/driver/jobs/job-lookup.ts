@@ -31,7 +31,7 @@ import { failureOfLetter, originOfLetter } from "../dead-letters/dead-letter.ts"
 import { lettersOf } from "../dead-letters/dead-topics.ts";
 import { logOf } from "../gone-heads.ts";
 import type { ErrorPointer } from "../held/held-records.ts";
-import * as limits from "../limits.ts";
+
 import { removalsOf } from "../table-upkeep.ts";
 import { readChunk } from "../read-chunk.ts";
 import { outcomesOf } from "../outcomes/outcomes.ts";
@@ -320,7 +320,7 @@ export class JobView {
   #readOf(job: Job): Read {
     return async () => {
       const { log, offset } = job;
-      const options = { readBytes: limits.headReadBytes, sender: this.#caller };
+      const options = { sender: this.#caller };
       const chunk = await readChunk(this.#groups.cache, log, offset, options);
       const at = chunk === undefined ? -1 : indexAt(chunk, offset);
       job.content = chunk?.offsets[at] === offset ? chunk.keys[at] : "gone";
@@ -362,7 +362,7 @@ export async function readLetter(
   sender: JobCaller,
 ): Promise<LeasedRecord | undefined> {
   if (offset >= log.stableOffset || isGone({ log, offset })) return undefined;
-  const chunk = await readChunk(cache, log, offset, { readBytes: limits.headReadBytes, sender });
+  const chunk = await readChunk(cache, log, offset, { sender });
   const found = chunk?.recordAt(offset);
   if (found?.kind !== "record" || log.isErased(offset)) return undefined;
   const origin = originOfLetter(found.record.headers);

@@ -6,7 +6,7 @@ import type { ReadCaller } from "#server/service";
 import { jobIdIn } from "../adding/job-headers.ts";
 import type { Resolved } from "../adding/references.ts";
 import { isDelayReceipt } from "../adding/tickets.ts";
-import * as limits from "../limits.ts";
+
 import type { JobHost } from "./job-host.ts";
 import type { Finding, Job, JobView, Read } from "./job-lookup.ts";
 import { readChunk } from "../read-chunk.ts";
@@ -104,7 +104,7 @@ export class JobReference {
       }
       return;
     }
-    const options = { readBytes: limits.headReadBytes, sender: this.#caller };
+    const options = { sender: this.#caller };
     const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
     const found = chunk instanceof ProglogError ? undefined : chunk?.recordAt(offset);
     if (found?.kind === "record") this.#jobId = jobIdIn(found.record);

@@ -4,7 +4,6 @@ import { field, firstWaiting } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { ConsumerKey } from "#server/service";
 import { workersOf } from "../admin/descriptions.ts";
-import { headReadBytes } from "../limits.ts";
 import { readChunk } from "../read-chunk.ts";
 import { factsOf } from "./job-counts.ts";
 import type { JobHost } from "./job-host.ts";
@@ -46,7 +45,7 @@ export async function jobStatsOf(
   let oldestMs = Math.min(...firsts.map(({ sinceMs }) => sinceMs));
   for (const { log, offset } of firsts) {
     if (offset >= log.stableOffset) continue;
-    const chunk = await readChunk(groups.cache, log, offset, { readBytes: headReadBytes, sender });
+    const chunk = await readChunk(groups.cache, log, offset, { sender });
     const found = chunk?.recordAt(chunk.offsets.find((each) => each >= offset) ?? -1);
     if (found?.kind === "record") oldestMs = Math.min(oldestMs, found.record.timestampMs);
   }

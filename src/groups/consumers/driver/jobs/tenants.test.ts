@@ -102,7 +102,7 @@ describe("tenants take turns", () => {
       value: null,
       headers: [{ key: TENANT_HEADER, value: bytes(tenant) }],
     });
-    await rig.produce([..."aaaaaab"].map(job));
+    await rig.produce("aaaaaab".split("").map(job));
     assert.deepEqual(offsetsOf(await leaseJobs(rig, 5, { tenantConcurrency: 1 })), [0, 6]);
   });
 

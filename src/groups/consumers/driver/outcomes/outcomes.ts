@@ -82,8 +82,10 @@ export class Outcomes {
     const offset = positionOf(group, row);
     const isErased =
       offset >= 0 && this.#topics.partition({ topic: group.topic, partition })?.isErased(offset);
-    if (job === undefined || isErased === true)
-      return this.#append(entry, group, { ...head, count: 1 });
+    if (job === undefined || isErased === true) {
+      this.#append(entry, group, { ...head, count: 1 });
+      return;
+    }
     const startedAt = rows.get(row, field.STARTED_MS);
     const isPlaced = offset >= 0;
     const outcome = {
@@ -117,7 +119,9 @@ export class Outcomes {
   expect(group: Group, row: number, job: Identity): () => void {
     const expected = { ticket: group.rows.get(row, field.TICKET), job };
     if (group.outcomesTopicId !== 0) this.#expected.set(row, expected);
-    return () => void (this.#expected.get(row) === expected && this.#expected.delete(row));
+    return () => {
+      if (this.#expected.get(row) === expected) this.#expected.delete(row);
+    };
   }
 
   /** Holds back the group's summary while `cancel` runs. */
