@@ -223,8 +223,9 @@ export function finish(
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
   if (outcome === "cancelled" || outcome === "held") return;
-  if (outcome === "done")
+  if (outcome === "done") {
     group.countEnded("finished", Math.max(0, count - (totals.cancelled - cancelledBefore)));
+  }
   if (outcome === "dead") source.deadBelow = Math.max(source.deadBelow, to);
   if (outcome !== "skipped") {
     context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;

@@ -207,8 +207,9 @@ export function* chunksOf(
       while (!chunk.fill(cursor, leaderEpoch, log)) {
         yield chunk.seal();
         keptBytes += chunk.memoryBytes;
-        if ((isLookup || keptBytes >= memoryPlan().largeBatchKeptBytes) && chunk.to > offset)
+        if ((isLookup || keptBytes >= memoryPlan().largeBatchKeptBytes) && chunk.to > offset) {
           return;
+        }
         chunk = new Chunk(chunk.to);
       }
       chunk.addGap(batchEndOffset(batch));

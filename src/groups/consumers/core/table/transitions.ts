@@ -331,8 +331,9 @@ export function end(group: Group, row: number, reached: EndedState, attempts?: A
   assert(isAllowed && (state !== "discarded" || before === "dead"), "a job ends once");
   assert(!isHeld(before) || laneOfRow(group, row) === undefined, "a job ends outside its lane");
   const position = positionOf(group, row);
-  if (state !== reached && position >= 0)
+  if (state !== reached && position >= 0) {
     addSpan(homeOf(group, row), "cancelled", rangeOf(position));
+  }
   if (state !== "finished" && state !== "discarded") group.countEnded("cancelled", 1);
   const isInSpans = state === "finished" || state === "cancelled";
   if (!isInSpans) restate(group, row, state, context.wallMs);

@@ -70,8 +70,9 @@ function checkGroup(group: Group): number {
   const heaps = [group.retryingRows, group.postponedRows];
   for (const { due, redriven } of partitions) heaps.push(due, redriven);
   for (const [id, { turns, counts, leaseCount }] of group.tenants) {
-    for (const turn of turns)
+    for (const turn of turns) {
       heaps.push(...[turn?.waiting, turn?.due].flatMap((heap) => heap ?? []));
+    }
     const own = all.filter(
       (row) => rows.get(row, field.TENANT) === id && field.isUnfinished(rows.stateOf(row)),
     );

@@ -172,8 +172,9 @@ function byName(groups: ActiveGroups, topicId: number, name: JobName): Resolved 
     const keyHash = rows.get(row, field.KEY_HASH);
     return { kind: "position", partition, offset, keyHash, receipt: encodeReceipt(entry) };
   }
-  if (rows.stateOf(row) !== "delayed")
+  if (rows.stateOf(row) !== "delayed") {
     return { kind: "cancelled", endedAtMs: rows.get(row, field.TIME_MS) };
+  }
   const mayHaveChanged = (): boolean =>
     !groups.hasTopic(owner) || byName(groups, topicId, name)?.kind !== "pending";
   return {

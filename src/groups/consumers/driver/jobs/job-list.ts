@@ -199,8 +199,9 @@ export class JobList {
       if (offset >= to) return false;
       const isOthers =
         tenant !== 0 && rows.has(row, field.IS_DIVERTED) && rows.get(row, field.TENANT) !== tenant;
-      if (!isOthers && isWanted(this.#query, heldStateOf(source.group, row)))
+      if (!isOthers && isWanted(this.#query, heldStateOf(source.group, row))) {
         offsets.add(rangeOf(offset));
+      }
       if (++count === WINDOW_ITEMS) to = offset + 1;
       return true;
     });

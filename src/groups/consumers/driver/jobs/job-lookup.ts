@@ -181,8 +181,9 @@ export class JobView {
       errorAt,
       mayHaveEnded,
     };
-    if (lane !== undefined)
+    if (lane !== undefined) {
       return { ...this.#ofHead(lane, log), ...found, place: { source, offset, lane } };
+    }
     const shown = heldStateOf(group, row);
     return {
       state: shown === "retrying" ? shown : "waiting",

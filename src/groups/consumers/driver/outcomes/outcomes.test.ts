@@ -197,8 +197,9 @@ describe("without outcomes", () => {
       const { totals } = await groupOf(rig);
       await rig.until(() => totals.dead === 1);
       assert.equal((await reportOf(rig, { offset: 2 })).errorMessage, "no");
-      for (const offset of [2, 3])
+      for (const offset of [2, 3]) {
         await (await rig.consumers.jobs()).cancel(KEY, { offset }, CALLER);
+      }
       await rig.failOver();
       const reports = await Promise.all([0, 1, 2, 3].map((offset) => reportOf(rig, { offset })));
       const endedAtMs = startedAtMs + 7;

@@ -145,8 +145,9 @@ function hasRecords(groups: ActiveGroups, group: Group): boolean {
   const { ready, retries, probes, pass, unread, starved, partitions } = group;
   const lists = [ready, retries, probes, pass, unread, starved];
   if (lists.some(({ first }) => first !== undefined)) return true;
-  if (hasPrioritizedLanes(group) || hasReadyTenants(group) || group.dueSources.size > 0)
+  if (hasPrioritizedLanes(group) || hasReadyTenants(group) || group.dueSources.size > 0) {
     return true;
+  }
   if (group.wanted.rangeCount > 0 && (group.dead.held.size === 0 || hasRoomForRows(group, 1))) {
     return true;
   }
