@@ -3,11 +3,12 @@
  * a lane of its own, which ends with that attempt. Among a key's held jobs and its lane, the lowest place runs first.
  */
 import { dropLane, openLane } from "./lanes.ts";
-import { List } from "./list.ts";
-import { makeReady } from "./ready.ts";
+
+import { makeReady, park } from "./ready.ts";
 import type { Group, Lane, Source } from "./state.ts";
 import { isFirstOfKey, schedule, unschedule } from "./table/indexes.ts";
-import { firstHeldOf, homeOf, offsetOf, placeOf, sourceOf, turnKeyOf } from "./table/queries.ts";
+import { firstHeldOf, homeOf, offsetOf, placeOf, sourceOf } from "./table/queries.ts";
+import { turnKeyOf } from "./table/table.ts";
 import * as field from "./table/rows.ts";
 import { NO_ROW } from "./table/rows.ts";
 import { release, tenantOf } from "./tenants.ts";
@@ -128,8 +129,6 @@ export function parkUnlessNext(lane: Lane, hasPriorities: boolean): boolean {
   if (!isBehind && !(hasPriorities ? group.partitions.some(isRunning) : isRunning(home))) {
     return false;
   }
-  const parked = group.parked.get(key) ?? new List<Lane>();
-  group.parked.set(key, parked);
-  parked.push(lane);
+  park(lane, key);
   return true;
 }

@@ -1,6 +1,8 @@
 /** Sorts the lanes that can be leased into their group's lists. */
 import type { Group, Lane } from "./state.ts";
 import { NO_ROW } from "./table/rows.ts";
+import type { Tenant } from "./tenant.ts";
+import { List } from "./list.ts";
 
 /** Whether the lane's first record runs again after a failure, an expired lease or a postponement. */
 export function isRetry({ failures, expiries, row, source }: Lane): boolean {
@@ -14,8 +16,15 @@ export function makeReady(lane: Lane): void {
   else (isRetry(lane) ? group.retries : group.ready).push(lane);
 }
 
-/** Unblocks the lanes that were waiting for another job with this key. See `parkUnlessNext`. */
-export function unpark(group: Group, key: number): void {
+export function park(lane: Lane, key: number | Tenant): void {
+  const { parked } = lane.source.group;
+  const list = parked.get(key) ?? new List<Lane>();
+  parked.set(key, list);
+  list.push(lane);
+}
+
+/** Unblocks the lanes that were waiting for another job with this key, or for the limits of this tenant. */
+export function unpark(group: Group, key: number | Tenant): void {
   const parked = group.parked.size === 0 ? undefined : group.parked.get(key);
   if (parked === undefined) return;
   group.parked.delete(key);

@@ -8,7 +8,7 @@ import * as limits from "./limits.ts";
 import { divertInMemory, hideSpans, kindsOf, spanCountOf } from "./spans.ts";
 import type { Context, Group, Lane, Source } from "./state.ts";
 import { byPlace, indexAll, unschedule } from "./table/indexes.ts";
-import { turnKeyOf } from "./table/queries.ts";
+import { turnKeyOf } from "./table/table.ts";
 import { GROUP_ID, IS_DIVERTED, isHeld, TIME_MS } from "./table/rows.ts";
 import { shifted } from "./values.ts";
 import type { LaneValue, StoredSource, StoredState } from "./values.ts";

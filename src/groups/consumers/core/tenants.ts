@@ -1,61 +1,13 @@
-/**
- * What a group knows about each tenant. None of it is stored: it follows from the rows and the leases. `turns.ts` uses
- * it to choose the next job.
- */
-import { List, type Member } from "./list.ts";
-import { makeReady } from "./ready.ts";
-import type { Group, Lane, Source } from "./state.ts";
+/** Keeps a group's tenants in step with their rows. `turns.ts` uses them to choose the next job. */
+import { List, unlink } from "./list.ts";
+import { unpark } from "./ready.ts";
+import type { Group, Source } from "./state.ts";
 import { RowHeap } from "./table/row-heap.ts";
-import { isUnfinished, type Rows, TENANT } from "./table/rows.ts";
+import { isUnfinished, TENANT } from "./table/rows.ts";
+import { Tenant, Turn } from "./tenant.ts";
 
 /** A tenant with unfinished jobs takes as much memory as this many rows, and counts against the same shares. */
 export const TENANT_ROWS = 4;
-
-export class Tenant {
-  /** Its unfinished jobs. `delayed` includes the postponed ones that are not due. */
-  readonly counts: Record<"all" | "delayed" | "retrying", number> = {
-    all: 0,
-    delayed: 0,
-    retrying: 0,
-  };
-  leaseCount = 0;
-  /** See `Group.rateUsedUntilMs`. */
-  rateUsedUntilMs: number;
-  /** The `elapsedMs` from which a new `Tenant` would have the same rate credit. */
-  restedAtMs = 0;
-  /** By partition. */
-  readonly turns: (Turn | undefined)[] = [];
-  /** The open lanes that wait for the tenant's limits. */
-  parked: List<Lane> | undefined = undefined;
-
-  constructor(rateUsedUntilMs: number) {
-    this.rateUsedUntilMs = rateUsedUntilMs;
-  }
-}
-
-/** A member of `Source.turns`: one tenant's jobs that need only a lane. The jobs without a tenant have an empty one. */
-export class Turn implements Member<Turn> {
-  readonly tenant: Tenant | undefined;
-  readonly waiting: RowHeap;
-  /** Due retries and postponements. They alternate with `waiting`. */
-  due: RowHeap | undefined = undefined;
-  isRetryNext = true;
-  list: List<Turn> | undefined = undefined;
-  previous: Turn | undefined = undefined;
-  next: Turn | undefined = undefined;
-
-  constructor(rows: Rows, tenant?: Tenant) {
-    this.tenant = tenant;
-    this.waiting = new RowHeap(rows);
-  }
-
-  /** The heap whose first job runs next, unless the tenant has none. */
-  get heap(): RowHeap | undefined {
-    const { due, waiting } = this;
-    const heap = due?.size && (this.isRetryNext || waiting.size === 0) ? due : waiting;
-    return heap.size > 0 ? heap : undefined;
-  }
-}
 
 /** Whether the group diverts the jobs that have a tenant. The order of a partition leaves no room for turns. */
 export function hasTurns({ isQueue, order }: Group): boolean {
@@ -92,12 +44,15 @@ export function countForTenant(group: Group, row: number, by: number): void {
 export function forgetIdleTenants(group: Group): void {
   const { tenants, idleTenants, isDeleted, context } = group;
   for (const id of idleTenants) {
-    const { counts, leaseCount, restedAtMs } = tenants.get(id) as Tenant;
+    const { counts, leaseCount, restedAtMs, turns } = tenants.get(id) as Tenant;
     if (counts.all === 0 && !isDeleted && (leaseCount > 0 || restedAtMs > context.elapsedMs)) {
       continue;
     }
     idleTenants.delete(id);
-    if (counts.all === 0 && tenants.delete(id)) charge(group, -1);
+    if (counts.all > 0) continue;
+    for (const turn of turns) if (turn !== undefined) unlink(turn);
+    tenants.delete(id);
+    charge(group, -1);
   }
 }
 
@@ -115,7 +70,7 @@ export function release(group: Group, tenant: Tenant): void {
   for (const [partition, turn] of tenant.turns.entries()) {
     if (turn?.heap !== undefined) joinTurns(group.partitions[partition] as Source, turn);
   }
-  while (tenant.parked?.first !== undefined) makeReady(tenant.parked.first);
+  unpark(group, tenant);
   group.wake();
 }
 

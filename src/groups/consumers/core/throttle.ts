@@ -5,7 +5,7 @@
 import type { WorkRequest, WorkSettings } from "#base";
 import * as limits from "./limits.ts";
 import type { Group, Lane } from "./state.ts";
-import type { Tenant } from "./tenants.ts";
+import type { Tenant } from "./tenant.ts";
 
 export type Throttle = Pick<WorkRequest, "maxLeases" | "maxRecords"> &
   Pick<

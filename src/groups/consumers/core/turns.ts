@@ -4,8 +4,8 @@
  */
 import { close, hasCapacityForHeld, openFor } from "./held-jobs.ts";
 import { leaveLane, lowestInLanes, requeue } from "./lanes.ts";
-import { List, unlink } from "./list.ts";
-import { makeReady } from "./ready.ts";
+import { unlink } from "./list.ts";
+import { makeReady, park } from "./ready.ts";
 import type { Budget, SourceRecords } from "./records.ts";
 import { releaseIds } from "./running-ids.ts";
 import { removeSpan } from "./spans.ts";
@@ -49,12 +49,15 @@ export function nextInTurn(
       if (--budget.steps <= 0) return "again";
     } else {
       const row = heap.first;
-      const found = recordsOf(sourceOf(group, row)).recordAt(offsetOf(group, row), "front");
-      if (found === undefined) return "reading";
+      const records = recordsOf(sourceOf(group, row));
+      const offset = offsetOf(group, row);
+      if (offset < records.end && records.recordAt(offset, "front") === undefined) return "reading";
+      turns.push(turn);
+      // The job is behind an open transaction.
+      if (offset >= records.end) continue;
       const lane = openFor(group, row);
       makeReady(lane);
       turn.isRetryNext = heap === turn.waiting;
-      turns.push(turn);
       if (!lane.isSuspect) return lane;
       // A poll decides about probes before it looks for lanes.
       group.wake();
@@ -68,7 +71,7 @@ export function nextInTurn(
 export function parkAtLimit(lane: Lane, poll: Throttle): boolean {
   const { tenant } = lane;
   if (tenant === undefined || !isAtLimit(lane.source.group, tenant, poll)) return false;
-  (tenant.parked ??= new List()).push(lane);
+  park(lane, tenant);
   releaseIds(lane);
   return true;
 }

@@ -1,4 +1,4 @@
-import type { Sharer } from "#base";
+import type { RecordInput, Sharer } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { Chunk } from "./chunk.ts";
 import * as limits from "./limits.ts";
@@ -25,4 +25,23 @@ export async function readChunk(
       });
   }
   throw cache.notKeptError();
+}
+
+export interface Stored {
+  readonly record: RecordInput;
+  /** False if the record is too large for the cache, which then lacks its value and its headers. */
+  readonly isWhole: boolean;
+}
+
+export async function readRecord(
+  cache: RecordCache,
+  log: PartitionReader,
+  offset: number,
+  sender: Sharer,
+): Promise<Stored | undefined> {
+  if (offset >= log.stableOffset) return undefined;
+  const chunk = await readChunk(cache, log, offset, { sender });
+  const found = log.isErased(offset) ? undefined : chunk?.recordAt(offset);
+  if (found?.kind !== "record" && found?.kind !== "unfit") return undefined;
+  return { record: found.record, isWhole: found.kind === "record" };
 }

@@ -15,8 +15,8 @@ import {
   placeOf,
   sourceOf,
   textOfName,
-  turnKeyOf,
 } from "./queries.ts";
+import { turnKeyOf } from "./table.ts";
 import type { RowHeap } from "./row-heap.ts";
 import {
   ADDED_MS,

@@ -1,25 +1,21 @@
 /** Finds rows, and what they refer to. */
 import { getU32 } from "#base";
-import { NO_KEY } from "../records.ts";
 import type { Group, Lane, Source } from "../state.ts";
 import {
   CONTENT,
   GROUP_ID,
   HAS_LETTER,
   IS_APPENDED,
-  IS_DIVERTED,
   PLACE,
-  TENANT,
   type Rows,
   IS_NEWEST,
   isUnfinished,
-  KEY_HASH,
   NO_ROW,
   OFFSET,
   PARTITION,
   TICKET,
 } from "./rows.ts";
-import { hashOfKey, hashOfName } from "./table.ts";
+import { hashOfKey, hashOfName, turnKeyOf } from "./table.ts";
 
 /** Names a job that may have no offset yet: the hash of its id, or of its pending record's id, and its ticket. */
 export interface JobName {
@@ -50,14 +46,6 @@ export function positionOf({ rows }: Group, row: number): number {
 /** The offset of the job's copy in `HELD_TOPIC`, or -1. */
 export function copyOf({ rows }: Group, row: number): number {
   return rows.has(row, HAS_LETTER) ? -1 : rows.get(row, CONTENT);
-}
-
-/** The key of the lane with which the job takes turns, or `NO_KEY` if it needs no order. */
-export function turnKeyOf({ order, rows }: Group, row: number): number {
-  if (order !== "key") return order === "partition" ? 0 : NO_KEY;
-  const key = rows.get(row, KEY_HASH);
-  // Order holds within a tenant, so that one tenant's limit cannot delay another's job with the same key.
-  return key >= 0 && rows.has(row, IS_DIVERTED) ? Math.abs(key - rows.get(row, TENANT)) : key;
 }
 
 /** A held job runs before its key's records from this offset on, and after the earlier ones. */

@@ -1,8 +1,13 @@
 /** The rows of all groups, with the indexes that they share, and the rows that the next entry must store. */
 import { Shares } from "#base";
+import type { ConsumerOrder } from "#base";
+import { NO_KEY } from "../records.ts";
 import { RowHash } from "./row-hash.ts";
 import {
   GROUP_ID,
+  IS_DIVERTED,
+  KEY_HASH,
+  TENANT,
   IS_NEWEST,
   KEY_CHAIN,
   NAME_CHAIN,
@@ -80,4 +85,15 @@ export function hashOfName(groupId: number, word: number, ticket: number): numbe
 
 export function hashOfKey(groupId: number, partition: number, key: number): number {
   return (key | 0) + Math.imul(groupId, 0x85ebca6b) + Math.imul(partition, 0xc2b2ae35);
+}
+
+/** The key of the lane with which the job takes turns, or `NO_KEY` if it needs no order. */
+export function turnKeyOf(
+  { order, rows }: { readonly order: ConsumerOrder; readonly rows: Rows },
+  row: number,
+): number {
+  if (order !== "key") return order === "partition" ? 0 : NO_KEY;
+  const key = rows.get(row, KEY_HASH);
+  // Order holds within a tenant, so that one tenant's limit cannot delay another's job with the same key.
+  return key >= 0 && rows.has(row, IS_DIVERTED) ? Math.abs(key - rows.get(row, TENANT)) : key;
 }

@@ -19,18 +19,10 @@ import {
   schedule,
   unschedule,
 } from "./indexes.ts";
-import {
-  homeOf,
-  type JobName,
-  laneOfRow,
-  newestWith,
-  positionOf,
-  rowOfHead,
-  turnKeyOf,
-} from "./queries.ts";
+import { homeOf, type JobName, laneOfRow, newestWith, positionOf, rowOfHead } from "./queries.ts";
 import * as field from "./rows.ts";
 import { type Attempts, isHeld, isUnfinished, NO_ROW, type RowState } from "./rows.ts";
-import { type JobError, MOVED, RESTATED, REWRITTEN, UNNAMED } from "./table.ts";
+import { type JobError, MOVED, RESTATED, REWRITTEN, UNNAMED, turnKeyOf } from "./table.ts";
 import { countForTenant, hasTurns } from "../tenants.ts";
 
 /** The key and the framing of a record in `HELD_TOPIC`. */

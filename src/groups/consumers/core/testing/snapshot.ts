@@ -11,8 +11,8 @@ import {
   offsetOf,
   rowNamed,
   sourceOf,
-  turnKeyOf,
 } from "../table/queries.ts";
+import { turnKeyOf } from "../table/table.ts";
 import * as field from "../table/rows.ts";
 import { isHeld, NO_ROW } from "../table/rows.ts";
 import { TENANT_ROWS, tenantOf } from "../tenants.ts";

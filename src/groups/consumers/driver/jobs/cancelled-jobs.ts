@@ -44,11 +44,12 @@ function endDelayed(delays: Delays, entry: Attachments, group: Group, row: numbe
   transitions.end(group, row, "cancelled");
 }
 
-/** Returns false while the job's record is being read. */
+/** Returns false while the job's record is being read, or is behind an open transaction. */
 function prepareOutcome(groups: ActiveGroups, group: Group, row: number): boolean {
   if (group.outcomesTopicId === 0) return true;
   const records = groups.use(group).records.of(sourceOf(group, row));
-  const found = records.recordAt(offsetOf(group, row), "front");
+  const offset = offsetOf(group, row);
+  const found = offset < records.end ? records.recordAt(offset, "front") : undefined;
   if (found === undefined || (found.kind === "unreadable" && !isLasting(found.error))) return false;
   if (found.kind === "record") groups.outcomes.expect(group, row, identityOf(found.record));
   return true;

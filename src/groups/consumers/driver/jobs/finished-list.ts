@@ -28,6 +28,8 @@ import type { Candidate, JobQuery } from "./page-builder.ts";
 import { readChunk } from "../read-chunk.ts";
 
 const SKIPPED_SPANS_OFFSETS = 65_536;
+/** Passing over a row counts as reading this much. */
+const SKIPPED_ROW_BYTES = 16;
 
 interface Finished extends Candidate {
   readonly finding: Finding;
@@ -116,7 +118,12 @@ export class FinishedList {
     const { log, unread } = tail;
     this.#caller.signal?.throwIfAborted();
     const last = unread.at(-1) as GroupRange;
-    const { to } = last;
+    let { to } = last;
+    // The backlog of a tenant need not be read.
+    const skipsTo = Math.max(last.from + 1, to - SKIPPED_SPANS_OFFSETS);
+    while (to > skipsTo && tail.source.held.get(to - 1) !== undefined) to -= 1;
+    this.#page.readBytes += (last.to - to) * SKIPPED_ROW_BYTES;
+
     const from = Math.max(last.from, log.lowestOffset, to - tail.windowRecords);
     if (from >= to) {
       unread.length = 0;

@@ -1,24 +1,16 @@
 /** What lists and `GetJob` report beyond a job's state: its record, its priority, and when it was added. */
 import { hasPriorities, priorityOfPartition, recordBytes, withFields } from "#base";
 import type { GetJobResponse, JobContent, JobReport, RecordInput } from "#base";
-import type { PartitionReader } from "#server/service";
 import { originOfLetter } from "../dead-letters/dead-letter.ts";
 import { decodeDelayReceipt } from "../adding/tickets.ts";
 import type { JobHost } from "./job-host.ts";
 import type { Finding, JobCaller } from "./job-lookup.ts";
 import { jobIdIn, tenantIn } from "../adding/job-headers.ts";
-import { resultOf } from "../outcomes/outcome-list.ts";
+import { resultOf } from "../outcomes/stored-outcome.ts";
 import type { JobReference } from "./job-reference.ts";
 import * as limits from "./limits.ts";
-import { readChunk } from "../read-chunk.ts";
+import { readRecord, type Stored } from "../read-chunk.ts";
 import { field, NO_ROW, rowNamed } from "#groups/consumers/core";
-
-export interface Stored {
-  readonly record: RecordInput;
-  /** False if the record is too large for the cache, which then lacks its value and its headers. */
-  readonly isWhole: boolean;
-  readonly letterOffset?: number;
-}
 
 /** Resolves with undefined if the job was delayed, and no longer is. Its state must then be looked up again. */
 export async function detailsOf(
@@ -42,7 +34,7 @@ export async function detailsOf(
     return { status: report, record: null };
   }
   const jobId = report.jobId ?? jobIdIn(stored?.record);
-  const result = finding.outcome && (await resultOf(host, finding, report, caller));
+  const result = finding.outcome && (await resultOf(host.groups.cache, finding, report, caller));
   const status = jobId === "" ? report : withFields(report, { jobId });
   const { record, isWhole = false, letterOffset } = stored ?? {};
   return {
@@ -59,32 +51,19 @@ export async function storedOf(
   { placed }: JobReference,
   { letter, copy: held }: Finding,
   caller: JobCaller,
-): Promise<Stored | undefined> {
+): Promise<(Stored & { readonly letterOffset?: number }) | undefined> {
   if (placed === undefined) return undefined;
   const { log, offset } = placed;
-  const original = await read(host, log, offset, caller);
+  const original = await readRecord(host.groups.cache, log, offset, caller);
   if (original === undefined && held !== undefined) {
     const found = await host.groups.use(held.group).records.fetch(held, offset);
     if (found.kind === "unreadable") throw found.error;
     if (found.kind === "record") return { record: found.record, isWhole: true };
   }
   if (original !== undefined || letter === undefined || !caller.mayReadLetters()) return original;
-  const copy = await read(host, letter.log, letter.offset, caller);
+  const copy = await readRecord(host.groups.cache, letter.log, letter.offset, caller);
   if (copy === undefined || originOfLetter(copy.record.headers ?? []).isOmitted) return undefined;
   return { ...copy, letterOffset: letter.offset };
-}
-
-export async function read(
-  { groups }: JobHost,
-  log: PartitionReader,
-  offset: number,
-  sender: JobCaller,
-): Promise<Stored | undefined> {
-  if (offset >= log.stableOffset) return undefined;
-  const chunk = await readChunk(groups.cache, log, offset, { sender });
-  const found = log.isErased(offset) ? undefined : chunk?.recordAt(offset);
-  if (found?.kind !== "record" && found?.kind !== "unfit") return undefined;
-  return { record: found.record, isWhole: found.kind === "record" };
 }
 
 /** The size of a record in a response. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { TENANT_HEADER } from "#base";
+import { asTransactional, encodeBatch, TENANT_HEADER } from "#base";
 import type { WorkSettings } from "#base";
 import { checkIndexes } from "../../core/testing/snapshot.ts";
 import {
@@ -150,6 +150,25 @@ describe("tenants take turns", () => {
       assert.equal(await drain(rig), "a0 a1 a2");
     },
   );
+
+  testQueue("but a job behind an open transaction waits for its end", async (rig) => {
+    await addJob(rig, "b0", { tenant: "b" });
+    const { transactions } = rig.topics;
+    const transactionalId = "writer";
+    const producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
+    const stamp = { ...producer, sequence: 0 };
+    const batch = asTransactional(encodeBatch([{ value: null }], { nowMs: 1, stamp }));
+    const transaction = { transactionalId, addsPartition: true };
+    await rig.topics.appendBatch(batch, { to: { topic: KEY.topic, partition: 0 }, transaction });
+    await addJob(rig, "a0", { tenant: "a" });
+    assert.equal(await drain(rig), "b0");
+    await transactions.end({ transactionalId, producer, commit: false, raisesEpoch: true }, {});
+    assert.equal(await drain(rig), "a0");
+    assert.deepEqual(
+      rig.events.filter((event) => event === "consumer.read-failed"),
+      [],
+    );
+  });
 
   test("if they were added before the queue's group existed", () =>
     withRig(async (rig) => {
