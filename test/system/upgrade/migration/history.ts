@@ -184,6 +184,11 @@ export class History {
     this.#note(outcome, group.name, number, result.delay_ms, refused.length);
     if (refused.length > 0) return;
     if (waits) group.interrupted.add(number);
+    // The job is active until its dead letter is written. `#redrive` would take a late letter for a copy.
+    const topic = server.client.topic(this.topic, { partition: "all" });
+    const job = this.jobs[number];
+    if (job === undefined || outcome === "done" || outcome === "release") return;
+    await until(async () => (await topic.jobState(group.name, job.result)).state !== "active");
   }
 
   /** A worker crashes while it holds leases. */

@@ -73,6 +73,14 @@ export function differences(
       // An unknown outcome in the first group frees the row that all groups need to find an id or a delayed job.
       const hasNoRow = old[0]?.jobs.get(name)?.state === "unknown" && after.offset === undefined;
       if (hasNoRow && after.state === "unknown") continue;
+      // An id means the job that holds it. The release can miss a redriven one, and find a newer job that has ended.
+      const position = `position ${after.partition}:${after.offset}`;
+      const isHeld = (lookup: string): boolean =>
+        ["waiting", "active", "retrying"].includes(old[0]?.jobs.get(lookup)?.state ?? "");
+      if (name.startsWith("id ") && !isHeld(name) && isHeld(position)) {
+        compare(name, view.jobs.get(position), after);
+        continue;
+      }
       // An erased job loses its row.
       const isErased = history.erased.has(`${before.partition}:${before.offset}`);
       if (isErased && after.state === "unknown") continue;
