@@ -63,3 +63,20 @@ test("a gap after an erased record does not make the outcomes between them unkno
   assert.equal(fixture.lease()[0]?.from, 2);
   assert.deepEqual(fixture.source.forgotten.within(), [{ from: 1, to: 2 }]);
 });
+
+test("two erased records do not make the outcomes between them unknown", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [7, 7, 7, 7, 7];
+  fixture.records.rangeRecords = 5;
+  const first = fixture.lease()[0] ?? assert.fail();
+  fixture.failOver();
+
+  fixture.records.keys[1] = fixture.records.keys[3] = undefined;
+  fixture.report(first);
+  fixture.commit();
+  assert.equal(fixture.lease()[0]?.from, 2);
+  assert.deepEqual(fixture.source.forgotten.within(), [
+    { from: 1, to: 2 },
+    { from: 3, to: 4 },
+  ]);
+});

@@ -58,7 +58,13 @@ function markMissing(source: Source, range: KeyRange, lowest: number): void {
   if (missing === 0) return;
   const endOf = (count: number): number =>
     from + firstIndexWhere(to - from, (length) => missingBelow(from + length) >= count);
-  forgetRange(source, { from: endOf(1) - 1, to: Math.min(endOf(missing), cursor) });
+  // The records between two holes keep their outcomes.
+  for (let count = 0; count < missing;) {
+    const first = endOf(count + 1) - 1;
+    if (first >= cursor) return;
+    count = missingBelow(range.offsets[indexAt(range, first)] ?? to);
+    forgetRange(source, { from: first, to: Math.min(endOf(count), cursor) });
+  }
 }
 
 function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: number): void {
