@@ -17,6 +17,21 @@ export const JOB_BUGS: readonly Mistake[] = [
     why: "a client's retry does not find the job of its first attempt",
   },
   {
+    name: "reused-id-forgets-call",
+    file: "src/groups/consumers/driver/adding/claims.ts",
+    find: "this.#jobIn(rowNamed(this.#owner, this));",
+    replace:
+      "[this.#jobIn(newestWith(this.#owner, this.key))].find((each) => each?.ticket === this.ticket);",
+    why: "a client's retry does not find its job after another call has reused the id",
+  },
+  {
+    name: "heir-keeps-former-state",
+    file: "src/groups/consumers/core/reset.ts",
+    find: "if (position < 0) return state;",
+    replace: 'if (position < 0 || state === "finished") return state;',
+    why: "after an owner change, a waiting job reads `finished` because the former owner has finished it",
+  },
+  {
     name: "eviction-forgets-outcome",
     file: "src/groups/consumers/core/table/transitions.ts",
     find: "  keepOutcome(group, row);\n",
@@ -64,6 +79,14 @@ export const JOB_BUGS: readonly Mistake[] = [
     find: "Math.max(facts.endOf(home), home.cursor)",
     replace: "0",
     why: "a redriven job runs before the jobs that were waiting",
+  },
+  {
+    name: "redrive-moves-earlier-ones",
+    file: "src/groups/consumers/core/table/transitions.ts",
+    find: "rows.set(row, field.PLACE, place);",
+    replace:
+      "for (const each of [...group.dead.held.values(), row]) if (homeOf(group, each) === homeOf(group, row)) rows.set(each, field.PLACE, place);",
+    why: "each redrive sends the earlier ones to the end of the queue",
   },
   {
     name: "copy-counts-as-lost",

@@ -59,7 +59,7 @@ export function cancelledAll(model: Model, call: BulkCancel): Model[] {
       ? withProgress(job, group, { mayBeCancelled: true })
       : job,
   );
-  const stopped = new Map(jobs.map((job) => [job, cancelled(job, group) as Job]));
+  const stopped = new Map(jobs.map((job) => [job, stoppedIn(job, group)]));
   return sizes
     .flatMap((size) => subsetsOf(jobs, size))
     .map((chosen) => marked.map((job) => (chosen.includes(job) && stopped.get(job)) || job));
@@ -79,6 +79,13 @@ export function survivorsOf(before: readonly Model[], after: Model, call: BulkCa
   };
   return jobsIn(after, group, state).filter((job) => before.every((model) => wasHere(job, model)))
     .length;
+}
+
+/** A redriven job whose row was evicted stays forgotten if it is stopped before the leader has read its letter. */
+function stoppedIn(job: Job, group: Group): Job {
+  const after = cancelled(job, group) as Job;
+  const mayLackRow = job.evicts && job.in[group].ahead !== undefined;
+  return mayLackRow ? withProgress(after, group, { mayBeForgotten: true }) : after;
 }
 
 function kindOf(job: Job, group: Group): Kind | undefined {

@@ -18,6 +18,7 @@ import type { LogEvents } from "./log-events.ts";
 import { GROUPS, isLost, isUnfinished, jobOf, lettersOf, orderIn, statesOf } from "./model.ts";
 import type { Group, Job, Model, Order, Progress, Setup } from "./model.ts";
 import { Turns, withPlaces } from "./order-rules.ts";
+import { recreated, withOwner } from "./owner-rules.ts";
 import * as rare from "./rare-states.ts";
 import { readsOf } from "./reads.ts";
 import * as rules from "./rules.ts";
@@ -30,8 +31,11 @@ export const CALLER = {
   mayReadLetters: (): boolean => true,
   rejection: (): undefined => undefined,
 };
-/** Leases do not expire here. The subject `consumers` covers that. */
+/** Longer than any run. */
 const LEASE_MS = 3_600_000;
+/** The shortest that a worker may ask for. */
+const SHORT_LEASE_MS = 1_000;
+const EXPIRY_CHECK_MS = 300;
 
 type Outcome = "done" | "reject" | "fail" | "postpone";
 
@@ -59,10 +63,14 @@ export interface Unanswered {
   readonly sentAtMs: number;
 }
 
-export function workRequest(group: Group, topic: string): WorkRequest {
+export function workRequest(
+  group: Group,
+  topic: string,
+  settings?: WorkRequest["settings"],
+): WorkRequest {
   return {
     ...requestOf(group, topic),
-    settings: { leaseMs: LEASE_MS, order: group, attempts: 1_000 },
+    settings: { leaseMs: LEASE_MS, order: group, attempts: 1_000, ...settings },
   };
 }
 
@@ -76,6 +84,8 @@ export class Clients {
   unanswered: Unanswered[] = [];
   /** What `produce()` has returned. */
   results: Reference[] = [];
+  /** The groups that belong to a queue. */
+  queues: readonly Group[] = [];
   readonly topic: string;
   readonly #log: LogEvents;
   readonly endpoint: Endpoint;
@@ -89,6 +99,8 @@ export class Clients {
   /** Of the latest `produce()` call. */
   #serialMax = 0;
   #callsInStep = 0;
+  /** The groups in which this step may have redriven jobs. */
+  readonly #redriving = new Set<Group>();
   readonly #turns = { key: new Turns(), none: new Turns() };
 
   constructor(stage: Stage, endpoint: Endpoint, log: LogEvents, name: string = log.topic) {
@@ -101,6 +113,10 @@ export class Clients {
 
   get setup(): Setup {
     return this.#log.setup;
+  }
+
+  get owner(): Group {
+    return (this.model[0] ?? this.setup).owner;
   }
 
   /** A copy of what the log's events need to tell retention from commands. */
@@ -117,6 +133,7 @@ export class Clients {
     const stage = this.#stage;
     await Promise.all(calls);
     await this.endpoint.fence();
+    await this.#untilRedriven();
     // The checkers learn of a commit after the event that has caused it.
     await stage.sleep(1);
     const logged = this.#log.take();
@@ -231,7 +248,7 @@ export class Clients {
     const hasPriorities = topic === PRIORITIZED;
     const allows = (job: Job | undefined): boolean =>
       this.#allows(job, group, status) &&
-      (status.state !== "retrying" || status.error === rules.errorOf(job?.serial ?? 0)) &&
+      rules.allowsError(job, group, status) &&
       (!withRecord ||
         rules.allowsDetails(job, group, response, {
           hasPriorities,
@@ -330,6 +347,7 @@ export class Clients {
     const { topic } = this;
     const { sent } = reference;
     const named = { id: "", jobId: sent.jobId };
+    if (method === "retry") this.#redriving.add(group);
     const delayMs = 1 + this.#stage.below(3_000);
     const outcome = await this.endpoint.attempt(async ({ consumers }) => {
       if (method === "tryCancel") return consumers.tryCancel(topic, named, CALLER);
@@ -386,10 +404,15 @@ export class Clients {
     return true;
   }
 
-  async poll(group: Group, maxLeases: number, waitMs = 0): Promise<void> {
+  async poll(
+    group: Group,
+    maxLeases: number,
+    waitMs = 0,
+    leaseMs: number = LEASE_MS,
+  ): Promise<void> {
     const requestId = String(this.#stage.below(2 ** 30));
     const request = {
-      ...workRequest(group, this.topic),
+      ...workRequest(group, this.topic, { leaseMs }),
       requestId,
       maxLeases,
       runRecords: 1,
@@ -410,6 +433,15 @@ export class Clients {
       const { started, failed } = readsOf(served, this.topic, group);
       // A read that has failed is repeated only seconds later.
       isReading = started > ended || failed > 0;
+      if (attempts > 1 && failed > 0) {
+        // A repeated poll omits a lease whose record it cannot read. Here that lease would never expire.
+        const grants = (await consumers.jobs()).groupOf(request)?.grants.values() ?? [];
+        const own = [...grants].find((grant) => grant.requestId === requestId);
+        if ((own?.lanes.size ?? 0) > response.leases.length) {
+          this.#stage.count("pollsAfterFailedRead");
+          throw new ProglogError("UNAVAILABLE", "a leased record cannot be read");
+        }
+      }
       return { ...response, leader: consumers.table ?? {} };
     });
     const given = leases.flatMap(({ lease, attempt, records }) =>
@@ -452,16 +484,95 @@ export class Clients {
     this.leases = this.leases.filter((each) => each !== given);
     const error = outcome === "fail" ? rules.errorOf(serial) : undefined;
     const results = [{ lease, offset, error, ...result }];
-    const request = { ...workRequest(group, this.topic), results };
-    await this.endpoint.surely(({ consumers }) => consumers.work(request, CALLER));
+    await this.#work({ ...workRequest(group, this.topic), results });
     this.#write("J2", [outcome, { serial, group }], (model) =>
       rules.reported(model, group, serial, progress),
     );
   }
 
+  /** Takes steps of its own. Resolves with a lease that has expired, if the group has a job to lease. */
+  async letExpire(group: Group): Promise<Lease | undefined> {
+    const { length } = this.leases;
+    await this.step(this.poll(group, 1, 0, SHORT_LEASE_MS));
+    const [given] = this.leases.splice(length);
+    if (given === undefined) return undefined;
+    const { serial } = given;
+    const key = { group, topic: this.topic };
+    const running = this.leases.filter((each) => each.group === group).length;
+    const leaseCount = (): Promise<number> =>
+      this.endpoint.surely(async ({ consumers }) => {
+        const table = await consumers.loaded();
+        const lanes = await table.whenCommitted(() => table.describe(key, Infinity)?.lanes ?? []);
+        return lanes.filter(({ state }) => state === "running").length;
+      });
+    do await this.#stage.sleep(EXPIRY_CHECK_MS);
+    while ((await leaseCount()) > running);
+    this.#stage.count("expiries");
+    this.#turns[group].forget();
+    this.#write("J2", ["expiry", { serial, group }], (model) =>
+      rules.reported(model, group, serial, { state: "retrying", hasExpired: true }),
+    );
+    await this.step();
+    return given;
+  }
+
+  async finishLate({ group, serial, lease, offset }: Lease): Promise<void> {
+    const results = [{ lease, offset, outcome: "done" as const }];
+    await this.#work({ ...workRequest(group, this.topic), results });
+    this.#write("J2", ["late done", { serial, group }], (model) =>
+      rules.finishedLate(model, group, serial),
+    );
+  }
+
+  /** A worker of a queue joins the group. The first such group takes over the ids. */
+  async joinAsQueue(group: Group): Promise<void> {
+    await this.#work(workRequest(group, this.topic, { queue: true }));
+    const isFirst = this.queues.length === 0;
+    this.queues = [...new Set([...this.queues, group])];
+    if (!isFirst) return;
+    this.#count({ "owner.queue": group !== this.owner });
+    this.#write("J2", ["queue", group], (model) => [withOwner(model, group)]);
+  }
+
+  /** Deleting the group of a topic's only queue just hides it. */
+  isHiddenByDeletion(group: Group): boolean {
+    return this.queues.length === 1 && this.queues.includes(group);
+  }
+
+  /** Deletes a group without leases. Its worker returns after `meanwhile`. */
+  async deleteGroup(group: Group, meanwhile: () => Promise<void>): Promise<void> {
+    const key = { group, topic: this.topic };
+    await this.endpoint.surely(async ({ consumers }) => {
+      const table = await consumers.loaded();
+      if (await table.whenCommitted(() => table.summary(key))) await table.delete(key);
+    });
+    await meanwhile();
+    await this.#work(workRequest(group, this.topic));
+    if (this.isHiddenByDeletion(group)) {
+      this.#stage.count("owner.hidden");
+      return;
+    }
+    this.#count({ "owner.deleted": group === this.owner });
+    this.queues = this.queues.filter((each) => each !== group);
+    this.#turns[group].forget();
+    this.#write("J2", ["delete", group], (model) => [recreated(model, group)]);
+  }
+
+  /** The log shows the effect. */
+  async deleteLetters(name: Group): Promise<void> {
+    const topic = deadTopicOf({ topic: this.topic, name });
+    await this.endpoint.surely(async ({ replica, topics }) => {
+      await topics.readBarrier();
+      const end = topics.partition({ topic, partition: 0 })?.highWatermark ?? 0;
+      if (end > 0) await replica.retention.removeBefore({ topic, partition: 0 }, end);
+    });
+    await this.#settle();
+  }
+
   /** Without `letters`, it redrives all. */
   async redrive(group: Group, letters?: readonly number[]): Promise<void> {
     const key = { group, topic: this.topic };
+    this.#redriving.add(group);
     const redrive = letters?.map((from) => ({ from, to: from + 1 }));
     const count = await this.endpoint.attempt(async ({ consumers }) => {
       const table = await consumers.loaded();
@@ -538,6 +649,26 @@ export class Clients {
   async #settle(): Promise<void> {
     await this.endpoint.fence();
     await this.endpoint.surely(({ consumers }) => consumers.settle());
+  }
+
+  /** A job that has lost its row joins the queue once its letter is read. After a failed read, the call does not wait for that. */
+  async #untilRedriven(): Promise<void> {
+    const groups = this.setup.evicts ? [...this.#redriving] : [];
+    this.#redriving.clear();
+    if (groups.length === 0) return;
+    await this.endpoint.surely(async ({ consumers }) => {
+      const table = await consumers.loaded();
+      const jobs = await consumers.jobs();
+      const isWanted = (group: Group): boolean =>
+        jobs.groupOf({ group, topic: this.topic })?.wanted.rangeCount !== 0;
+      if (!(await table.whenCommitted(() => groups.some(isWanted)))) return;
+      this.#stage.count("slowRedrives");
+      throw new ProglogError("UNAVAILABLE", "a redriven job has not joined the queue");
+    });
+  }
+
+  async #work(request: WorkRequest): Promise<void> {
+    await this.endpoint.surely(({ consumers }) => consumers.work(request, CALLER));
   }
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {

@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
-import { run } from "../run.ts";
+import { loaderWith } from "../bugs/loader.ts";
+import { ROOT } from "../bugs/substitution.ts";
+import type * as simulator from "../run.ts";
 import { assertClean } from "../storm-seeds.ts";
+import { transitionsIn, watchedSource } from "./transition-watch.ts";
 
 /** Names in `RunResult.counts`, most of them from `rare-states.ts`. One run does not reach them all. */
 const RARE_STATES = [
@@ -46,6 +51,9 @@ const RARE_STATES = [
   "lookupsAfterFailedRead",
   "fetchingLeaders",
   "fullDisks",
+  "fullTables",
+  "expiries",
+  ...["queue", "hidden", "deleted"].map((name) => `owner.${name}`),
   "retriesAfterEnd",
   "retriesAfterReuse",
   "receiptsAfterReuse",
@@ -61,13 +69,29 @@ const RARE_STATES = [
   "lostDelayedJobs",
   "replacedJobs",
 ];
+const TRANSITIONS_FILE = join(ROOT, "src/groups/consumers/core/table/transitions.ts");
+const TARGET_STATES = [
+  ...["retrying", "postponed"].map((state) => `hold.${state}`),
+  ...["finished", "cancelled", "deleted", "skipped", "discarded"].map((state) => `end.${state}`),
+];
+/** These store a record, which a full disk rejects. */
+const NEED_ROOM = ["append", "delay", "storeCopy"];
 const SEEDS_MAX = 40;
 
-test("the storms of jobs reach every rare state", async (t) => {
-  let missing = RARE_STATES;
+test("the storms of jobs reach every rare state, and every transition with and without room on the disk", async (t) => {
+  const source = readFileSync(TRANSITIONS_FILE, "utf8");
+  const watch = "../../../../../sim/jobs/transition-watch.ts";
+  const load = loaderWith(new Map([[TRANSITIONS_FILE, watchedSource(source, watch)]]));
+  const { run } = load(join(ROOT, "sim/run.ts")) as typeof simulator;
+  const transitions = [...transitionsIn(source), ...TARGET_STATES];
+  let missing = [
+    ...RARE_STATES,
+    ...transitions.map((name) => `transition.${name}`),
+    ...transitions.filter((name) => !NEED_ROOM.includes(name)).map((name) => `onFullDisk.${name}`),
+  ];
   for (let seed = 3; seed <= SEEDS_MAX && missing.length > 0; seed++) {
     const result = await run({ subject: "jobs", seed, replicas: 3, minutes: 0.5 });
-    assertClean(result);
+    await t.test(`seed ${seed}`, () => assertClean(result));
     missing = missing.filter((name) => !(name in (result.counts ?? {})));
     t.diagnostic(`missing after seed ${seed}: ${missing.join(", ")}`);
   }

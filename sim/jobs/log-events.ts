@@ -143,12 +143,14 @@ function moved(model: Model, { serial }: Order, at: Location): Model[] | undefin
   return [withJob(model, { ...job, ...at, isMoving: false })];
 }
 
+/** The owner changes only once the topic has a job. */
 function added(model: Model, order: Order & Setup, at: Location): Model[] {
   const { serial, jobId, dedupeId } = order;
   const isRepeated = dedupeId !== undefined && model.some((job) => job.dedupeId === dedupeId);
   if (isRepeated || jobOf(model, serial) !== undefined) return [];
   if (!holdersOf(model, jobId).includes(undefined)) return [];
-  const job = { ...order, ...at, isNewest: true, in: { key: WAITING, none: WAITING } };
+  const { owner } = model[0] ?? order;
+  const job = { ...order, ...at, owner, isNewest: true, in: { key: WAITING, none: WAITING } };
   const others = model.map((each) =>
     jobId !== undefined && each.jobId === jobId ? { ...each, isNewest: false } : each,
   );

@@ -18,7 +18,7 @@ export interface Order {
   readonly delayMs?: number | undefined;
 }
 
-/** What is fixed for a topic. */
+/** The same for all jobs of a topic. */
 export interface Setup {
   /** The group that has the ids. */
   readonly owner: Group;
@@ -51,8 +51,14 @@ export interface Progress {
   readonly isUncounted?: boolean;
   /** Its record or letter was gone when `cancelJobs` stopped the jobs in its state. */
   readonly mayBeCancelled?: boolean;
-  /** It has finished without a row, within the offsets that a reset has skipped. */
+  /** It has ended without a row, within offsets that a reset has skipped or an eviction has forgotten. */
   readonly mayBeForgotten?: boolean;
+  /** It had ended when the owner changed, which may have freed its row. */
+  readonly mayLackRow?: boolean;
+  /** The group may have forgotten the job when it took over the ids. The former owner's row then has this outcome. */
+  readonly inherited?: "finished" | "skipped" | undefined;
+  /** Its latest lease has expired. */
+  readonly hasExpired?: boolean;
 }
 
 export interface Job extends Order, Setup {
@@ -135,11 +141,17 @@ export function hasEnded({ state }: Progress): boolean {
 }
 
 export function mayBeEvicted(job: Job, group: Group): boolean {
-  return job.evicts && !isOpen(job, group) && job.in[group].state !== "active";
+  const { state, mayLackRow = false } = job.in[group];
+  return (job.evicts || mayLackRow) && !isOpen(job, group) && state !== "active";
+}
+
+/** A full table also evicts the row of an unfinished job, if that only lets its receipt follow it. */
+export function mayLoseReceipt(job: Job): boolean {
+  return job.evicts && job.jobId === undefined && job.stage === "appended";
 }
 
 /** Whether the owner has had a row for the job since it was appended. */
-function isNamed({ jobId, delayMs }: Job): boolean {
+export function isNamed({ jobId, delayMs }: Job): boolean {
   return (jobId ?? delayMs) !== undefined;
 }
 
@@ -179,8 +191,15 @@ export function lettersOf(job: Job, group: Group): readonly number[] {
 /** The states that a lookup may report. The first is the true one. */
 export function statesOf(job: Job | undefined, group: Group): JobReport["state"][] {
   if (job === undefined) return ["unknown"];
+  const own = ownStatesOf(job, group);
+  const { inherited } = job.in[group];
+  if (inherited === undefined) return own;
+  return [...own, inherited === "skipped" ? "cancelled" : inherited];
+}
+
+function ownStatesOf(job: Job, group: Group): JobReport["state"][] {
   const { state, letter, wasHeld = false, mayBeCancelled, mayBeForgotten } = job.in[group];
-  const hasName = isNamed(job) && group === job.owner;
+  const hasName = isNamed(job) && group === job.owner && !mayLoseReceipt(job);
   const isErased = job.gone === "erased";
   const mayLackRow = isErased || mayBeEvicted(job, group);
   const hasRow = hasName || wasHeld || letter !== undefined;
@@ -188,7 +207,7 @@ export function statesOf(job: Job | undefined, group: Group): JobReport["state"]
   const lacksKey = group === "key" && job.gone !== undefined;
   if (state === "active") return lacksKey && (!hasRow || isErased) ? [state, "unknown"] : [state];
   if (state === "dead") return mayLackRow ? [state, "unknown"] : [state];
-  if (state === "cancelled") return isErased ? [state, "unknown"] : [state];
+  if (state === "cancelled") return isErased || mayBeForgotten ? [state, "unknown"] : [state];
   if (state === "finished") {
     const isDoubtful = mayBeForgotten === true || lacksKey;
     return isErased || (isDoubtful && (!hasName || mayLackRow)) ? [state, "unknown"] : [state];

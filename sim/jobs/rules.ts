@@ -14,6 +14,7 @@ import {
   isQueued,
   jobOf,
   mayBeEvicted,
+  mayLoseReceipt,
   mayRun,
   meaningsOf,
   orderIn,
@@ -54,8 +55,10 @@ export function resolveAll(model: Model, { sent, serial }: Reference): (Job | un
   return mayBeLost ? [job, undefined] : [job];
 }
 
+/** Whether the row that the job got when it was added may be gone. A dead letter gives back the id, but not the ticket. */
 function mayLackRow(job: Job): boolean {
-  return job.gone === "erased" || mayBeEvicted(job, job.owner);
+  const hasDied = job.evicts && job.in[job.owner].letter !== undefined;
+  return job.gone === "erased" || mayBeEvicted(job, job.owner) || mayLoseReceipt(job) || hasDied;
 }
 
 export function errorOf(serial: number): string {
@@ -106,9 +109,9 @@ export function allowsReport(
 }
 
 function allowsReason(job: Job, group: Group, error: string | undefined): boolean {
-  const { state, mayBeCancelled = false } = job.in[group];
+  const { state, inherited, mayBeCancelled = false } = job.in[group];
   if (error === undefined) return state === "cancelled" || mayBeCancelled;
-  if (error.includes("moved past")) return state === "skipped";
+  if (error.includes("moved past")) return state === "skipped" || inherited === "skipped";
   return error.includes("deleted") && state !== "cancelled" && isLost(job, group);
 }
 
@@ -205,6 +208,21 @@ export function reported(model: Model, group: Group, serial: number, progress: P
   const job = jobOf(model, serial);
   if (job?.in[group].state !== "active") return [];
   return [withJob(withoutHeldUp(model, group), withProgress(job, group, progress))];
+}
+
+/** The `done` result of an expired lease finishes a job that still waits. It may be too late for one that was deleted. */
+export function finishedLate(model: Model, group: Group, serial: number): Model[] {
+  const job = jobOf(model, serial);
+  if (job?.in[group].state !== "retrying") return [model];
+  const finished = withProgress(job, group, { state: "finished", ...UNPLACED });
+  const after = withJob(withoutHeldUp(model, group), finished);
+  return isLost(job, group) ? [model, after] : [after];
+}
+
+/** An expired lease has no error, and keeps that of an earlier attempt. */
+export function allowsError(job: Job | undefined, group: Group, report: JobReport): boolean {
+  if (report.state !== "retrying" || report.error === errorOf(job?.serial ?? 0)) return true;
+  return job?.in[group].hasExpired === true && report.error === undefined;
 }
 
 /** Without `letters`, all dead jobs are redriven. */

@@ -13,6 +13,9 @@
  * - J8: within a priority, due and waiting jobs take turns, unless the leader is reading records.
  * - J9: `cancelJobs` succeeds on a full disk.
  *
+ * During the storm, disks fill (`disks.ts`), the owner group changes (`owner-rules.ts`), and a small job table fills
+ * (`crowd.ts`).
+ *
  * In the last quarter of the storm, workers wait for jobs, so that jobs and leases share entries.
  *
  * Under all rules, a change has no effect if it fails with an error after which clients repeat it.
@@ -26,9 +29,12 @@ import { STALL_SIZES } from "../queues/stalls.ts";
 import { finale } from "../replica/finale.ts";
 import { startStorageFaults } from "../replica/storage-faults.ts";
 import { CALLER, Clients, PLAIN, PRIORITIZED, workRequest } from "./clients.ts";
+import { CROWD, Crowd } from "./crowd.ts";
+import { Disks, RESERVE_BYTES } from "./disks.ts";
 import { Endpoint, FENCES } from "./endpoint.ts";
 import { LogEvents } from "./log-events.ts";
 import { GROUPS, isUnfinished } from "./model.ts";
+import { onTransition } from "./transition-watch.ts";
 import { Workload } from "./workload.ts";
 
 const LINES_SHOWN = 120;
@@ -36,7 +42,7 @@ const SETTLE_MS = 120_000;
 /** Without a limit, a fast cluster would cost many times the CPU time of a slow one. */
 const STEP_MS_MIN = 300;
 /** With tiny segments, storage would take most of the CPU time. */
-const SIZES = { segmentBytesMax: 32_768, freeBytesMin: 0 };
+const SIZES = { segmentBytesMax: 32_768, freeBytesMin: RESERVE_BYTES };
 /** It has room for all unfinished jobs, but not for all ended ones. */
 const SMALL_TABLE_ROWS = 40;
 const RESTORE_CHANCE = 0.012;
@@ -61,9 +67,18 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
   stage.resize(SIZES);
   if (evicts) stage.jobRowsMax = SMALL_TABLE_ROWS;
   const { cluster, counts } = stage;
+  const disks = new Disks(stage);
   const workloads = logs.map(
-    (log) => new Workload(stage, new Clients(stage, new Endpoint(stage), log), blocksRedrives),
+    (log) =>
+      new Workload(stage, new Clients(stage, new Endpoint(stage), log), disks, blocksRedrives),
   );
+  const crowd = evicts ? new Crowd(stage, workloads, SMALL_TABLE_ROWS) : undefined;
+  onTransition((name) => {
+    stage.count(`transition.${name}`);
+    // A restored server has a disk of its own.
+    const isRestoring = workloads.some(({ restores }) => restores > 0);
+    if (stage.isStormy && disks.areFull && !isRestoring) stage.count(`onFullDisk.${name}`);
+  });
   const play = new Play(cluster, true);
   const finish = async (what: string, tasks: readonly Promise<void>[]): Promise<void> => {
     let running = tasks.length;
@@ -82,13 +97,17 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
     const endpoint = new Endpoint(stage);
     await finish("the topics are created", [
       createTopic(endpoint, FENCES),
+      createTopic(endpoint, CROWD),
       createQueue(endpoint, logs[0] as LogEvents),
     ]);
     const nemesis = new Nemesis(cluster);
     startStorageFaults(cluster);
     startUpkeep(stage);
+    disks.start();
     let hasWaitingWorkers = false;
-    const storms = workloads.map((workload) => storm(stage, workload, () => hasWaitingWorkers));
+    const storms = workloads.map((workload) =>
+      storm(stage, workload, crowd, () => hasWaitingWorkers),
+    );
     await play.run(stormMs);
     hasWaitingWorkers = true;
     stage.combined.faultChance = COMBINED_FAULT_CHANCE;
@@ -114,6 +133,7 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
   const violations = [...play.violations];
   await new Promise(setImmediate);
   restore();
+  onTransition(undefined);
   return {
     simulatedMs: world.nowMs,
     violations,
@@ -131,6 +151,7 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
 async function storm(
   stage: Stage,
   workload: Workload,
+  crowd: Crowd | undefined,
   hasWaitingWorkers: () => boolean,
 ): Promise<void> {
   const { clients } = workload;
@@ -141,6 +162,7 @@ async function storm(
     await (hasWaitingWorkers() ? workload.feedWaitingWorker() : workload.advance());
     if (stage.chance(RESTORE_CHANCE)) restores.push(workload.restoreLater());
     await pause;
+    await crowd?.meet();
   }
   await Promise.all(restores);
 }

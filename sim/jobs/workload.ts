@@ -5,19 +5,24 @@ import { restoreTo } from "../queues/restores.ts";
 import type { Stage } from "../queues/stage.ts";
 import { jobsIn } from "./bulk-rules.ts";
 import { Clients, PRIORITIZED } from "./clients.ts";
+import type { Disks } from "./disks.ts";
 import { Endpoint } from "./endpoint.ts";
 import { LogEvents } from "./log-events.ts";
 import {
   GROUPS,
   HIGH,
+  isLost,
+  isNamed,
   isOpen,
   isUnfinished,
   jobOf,
   lettersOf,
+  mayBeEvicted,
   readyIn,
   statesOf,
 } from "./model.ts";
 import type { Group, Job, Order } from "./model.ts";
+import { canFollowHandover, otherThan } from "./owner-rules.ts";
 import { isPending, type Reference, SLEEP_MS } from "./rules.ts";
 
 const IDS = 6;
@@ -35,6 +40,8 @@ const TURNS = 6;
 /** A poll has begun to wait when a job arrives, and usually still waits. */
 const ARRIVAL_MS = 30;
 const POLL_WAIT_MS = 150;
+/** It usually outlasts two steps. */
+const CANCELLED_DELAY_MS = 1_500;
 /** Such a job is ready as soon as it is appended. */
 const AT_ONCE = { key: undefined, dedupeId: undefined, delayMs: undefined };
 const LISTED = ["waiting", "active", "retrying", "dead", "finished"] as const;
@@ -44,11 +51,16 @@ const RESTORE_AGE_MS = 2_500;
 
 export class Workload {
   readonly clients: Clients;
+  /** The number of restored servers that are running. */
+  restores = 0;
   readonly #stage: Stage;
   readonly #blocksRedrives: boolean;
+  readonly #disks: Disks | undefined;
   #serial = 0;
 
-  constructor(stage: Stage, clients: Clients, blocksRedrives = false) {
+  /** A restored server has no `disks` that fill. */
+  constructor(stage: Stage, clients: Clients, disks?: Disks, blocksRedrives = false) {
+    this.#disks = disks;
     this.#blocksRedrives = blocksRedrives;
     this.#stage = stage;
     this.clients = clients;
@@ -69,8 +81,14 @@ export class Workload {
       );
       await this.#finishErasures();
       await clients.step(this.#produce(job));
-    } else if (job?.stage === "appended" && this.#mayReset(group) && stage.chance(0.04)) {
+    } else if (job?.stage === "appended" && stage.chance(0.04)) {
       await this.#reset(job, group);
+    } else if (job !== undefined && stage.chance(0.03)) {
+      await (stage.chance(0.5) ? this.#joinAsQueue(job) : this.#deleteGroup(job));
+    } else if (stage.chance(0.015)) {
+      await this.#letExpire(group);
+    } else if (stage.chance(0.01)) {
+      await this.#cancelDelayed(group);
     } else if (stage.chance(0.07)) {
       await this.#cancelAll(job, group);
     } else if (job !== undefined && stage.chance(0.015)) {
@@ -139,6 +157,26 @@ export class Workload {
     await this.#audit(clients.model.slice(-RECENT_JOBS));
   }
 
+  /** New ids may be rejected, but a failure always gets its row. */
+  async onFullTable(): Promise<void> {
+    const { clients } = this;
+    const lease = this.#anyOf(clients.leases);
+    await clients.step(
+      ...Array.from({ length: TURNS }, () => this.#produce(undefined)),
+      ...(lease === undefined ? [] : [clients.report(lease, "fail")]),
+    );
+    await this.#audit(clients.model.slice(-TURNS));
+  }
+
+  /** Dead jobs have lost their rows, so a redrive must read their letters. */
+  async afterFullTable(): Promise<void> {
+    const { clients } = this;
+    const dead = clients.model.filter((job) => lettersOf(job, clients.owner).length > 0);
+    if (dead.length > 0) await this.#maybeFillDisks();
+    await clients.step(clients.redrive(clients.owner));
+    await this.#audit(dead);
+  }
+
   /** J5: without faults, the workers get every job that is due. */
   async drain(): Promise<void> {
     const { clients } = this;
@@ -164,7 +202,7 @@ export class Workload {
   /** Call this right after a step. It later restores that moment, and continues from the model of that moment. */
   async restoreLater(): Promise<void> {
     const stage = this.#stage;
-    const { topic, models, model, checkedIndex: index, deletedBefore } = this.clients;
+    const { topic, models, model, checkedIndex: index, deletedBefore, queues } = this.clients;
     const leases = [...this.clients.leases];
     const unanswered = this.clients.unanswered.filter(({ order }) => jobOf(model, order.serial));
     await stage.sleep(RESTORE_AGE_MS);
@@ -173,6 +211,7 @@ export class Workload {
     log.deletedBefore.splice(0, Infinity, ...deletedBefore);
     for (let at = 1; at <= index; at++) log.committed(stage.cluster.fullLog.entryAt(at) as Entry);
     log.take();
+    this.restores += 1;
     await restoreTo(stage, index, {
       hasErasures: true,
       committed: (entry) => log.committed(entry),
@@ -189,7 +228,7 @@ export class Workload {
             each.sent.offset === undefined || jobOf(model, each.serial ?? -1)?.stage === "appended";
           return isKept ? each : { ...each, serial: -1 };
         });
-        Object.assign(clients, { models, leases, unanswered, results });
+        Object.assign(clients, { models, leases, unanswered, results, queues });
         const lost = results.filter(({ serial = -1 }) => jobOf(model, serial) === undefined);
         const restored = new Workload(stage, clients);
         restored.#serial = this.#serial;
@@ -203,6 +242,7 @@ export class Workload {
         );
       },
     });
+    this.restores -= 1;
   }
 
   #calls(length: number, job: Job | undefined, group: Group): Promise<void>[] {
@@ -398,22 +438,95 @@ export class Workload {
     }
   }
 
-  /** The model does not know which rows were evicted, so it could not tell which replayed jobs hold their id. */
-  #mayReset(group: Group): boolean {
-    const { owner, evicts } = this.clients.setup;
-    return !evicts || group !== owner;
-  }
-
   /** A reset needs a group without leases. */
   async #reset(job: Job, group: Group): Promise<void> {
     const { clients } = this;
     await this.#finishLeases(group);
-
     const offset = Math.max(0, job.offset + 1 - this.#stage.below(5));
+    // The model does not know which rows were evicted. Those jobs would not hold their ids, and would keep their letters.
+    const needsRow = (each: Job): boolean =>
+      each.partition === job.partition &&
+      each.offset >= offset &&
+      (each.evicts || mayBeEvicted(each, group)) &&
+      ((group === each.owner && isNamed(each) && mayBeEvicted(each, group)) ||
+        ["rejected", "dead"].includes(each.in[group].state));
+    if (clients.models.flat().some(needsRow)) return;
     await clients.step(
       clients.reset(group, job.partition, offset),
       this.#soon(() => this.#produce(job)),
     );
+  }
+
+  /** The former owner keeps its leases and its held jobs. */
+  async #joinAsQueue(job: Job): Promise<void> {
+    const { clients } = this;
+    const group = otherThan(clients.owner);
+    if (!this.#canHandOver(group)) return;
+    await this.#maybeFillDisks();
+    await clients.step(
+      clients.joinAsQueue(group),
+      this.#soon(() => this.#produce(job)),
+    );
+    await this.#audit(clients.model.slice(-RECENT_JOBS));
+  }
+
+  /** Its letters are deleted first, because the model has no letters without a job. */
+  async #deleteGroup(job: Job): Promise<void> {
+    const { clients } = this;
+    const group = this.#stage.chance(0.8) ? clients.owner : otherThan(clients.owner);
+    await this.#finishLeases(group);
+    if (!clients.isHiddenByDeletion(group)) {
+      const isDying = (each: Job): boolean =>
+        each.in[group].state === "rejected" && !isLost(each, group);
+      if (clients.models.flat().some(isDying)) return;
+      await clients.step(clients.deleteLetters(group));
+      if (!this.#canHandOver(otherThan(group))) return;
+    }
+    await this.#maybeFillDisks();
+    await clients.step(
+      clients.deleteGroup(group, () => this.#produce(job)),
+      this.#soon(() => this.#produce(job)),
+    );
+    await this.#audit(clients.model.slice(-RECENT_JOBS));
+  }
+
+  #canHandOver(to: Group): boolean {
+    return this.clients.models.every((model) => model.length > 0 && canFollowHandover(model, to));
+  }
+
+  /** The job may be cancelled or removed before the late result arrives. */
+  async #letExpire(group: Group): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    const lease = await clients.letExpire(group);
+    const job = jobOf(clients.model, lease?.serial ?? -1);
+    if (lease === undefined || job === undefined) return;
+    await this.#audit([job]);
+    if (stage.chance(0.3)) {
+      await clients.step(clients.change("cancel", group, this.#referenceTo(job)));
+    }
+    const removals = stage.chance(0.3) ? [this.#remove(job, group)] : [];
+    await clients.step(
+      this.#soon(() => clients.finishLate(lease)),
+      ...removals,
+    );
+    await this.#audit([job]);
+  }
+
+  /** A delayed job without an id gets its row when it is cancelled. */
+  async #cancelDelayed(group: Group): Promise<void> {
+    const { clients } = this;
+    const order = { ...AT_ONCE, jobId: undefined, delayMs: CANCELLED_DELAY_MS };
+    await clients.step(this.#produce(undefined, order));
+    const job = jobOf(clients.model, this.#serial);
+    if (job === undefined) return;
+    await this.#maybeFillDisks();
+    await clients.step(clients.change("cancel", group, this.#referenceTo(job)));
+  }
+
+  /** Rare steps would seldom meet a full disk by chance. */
+  async #maybeFillDisks(): Promise<void> {
+    if (this.#stage.chance(0.4)) await this.#disks?.fill();
   }
 
   async #finishLeases(group: Group): Promise<void> {
