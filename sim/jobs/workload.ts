@@ -11,6 +11,7 @@ import { LogEvents } from "./log-events.ts";
 import {
   GROUPS,
   HIGH,
+  isInCopy,
   isLost,
   isNamed,
   isOpen,
@@ -188,9 +189,16 @@ export class Workload {
         );
         const sleeper = this.#anyOf(sleepers);
         if (sleeper) {
-          await clients.step(clients.change("cancel", group, this.#referenceTo(sleeper)));
+          const method = isInCopy(sleeper, group) ? "retry" : "cancel";
+          await clients.step(clients.change(method, group, this.#referenceTo(sleeper)));
         }
         await clients.step(clients.poll(group, 4));
+        // Few jobs die from their copy during the storm.
+        for (const lease of clients.leases) {
+          const job = jobOf(clients.model, lease.serial);
+          if (job && isInCopy(job, lease.group))
+            await clients.step(clients.report(lease, "reject"));
+        }
         await this.#finishLeases(group);
       }
       await this.#stage.sleep(100);
