@@ -48,6 +48,7 @@ export interface Naming extends JobName {
   readonly hasToken: boolean;
   /** See `field.TENANT`. */
   readonly tenant?: number | undefined;
+  readonly keyHash?: number | undefined;
 }
 
 /** Where the log has put a job's record, pending record or dead letter. */
@@ -83,6 +84,7 @@ export function add(
   rows.set(row, field.GROUP_ID, group.id);
   rows.flag(row, field.WAS_DELAYED, wasDelayed);
   rows.set(row, field.TENANT, naming.tenant ?? 0);
+  rows.set(row, field.KEY_HASH, naming.keyHash ?? 0);
   setName(group, row, naming, addedMs, isNewest);
   indexAll(group, row, 1);
   return row;

@@ -29,7 +29,7 @@ import {
   ticketOfToken,
 } from "./tickets.ts";
 import { hashOfTenant, tenantHashIn, tenantIn } from "./job-headers.ts";
-import { identityOf, type Identity } from "../outcomes/outcomes.ts";
+import { identityOf } from "../outcomes/outcomes.ts";
 
 /** Added to the age of a retry, for its time in transit and for differences between the clocks of leaders. */
 const RETRY_MARGIN_MS = 2_000;
@@ -152,6 +152,7 @@ export class Claim implements JobName {
       hasId: true,
       hasToken: this.#hasToken,
       tenant: hashOfTenant(tenant),
+      keyHash: job.wasDelayed ? keyHashOf(this.#change.record?.key) : 0,
     };
     withRow(owner, stored, partition, () => {
       if (this.#replaced !== undefined) this.#cancel(rowNamed(owner, this.#replaced), tenant);
@@ -167,11 +168,12 @@ export class Claim implements JobName {
     if (row === NO_ROW || !isUnfinished(rows.stateOf(row)) || isRunning(owner, row)) return;
     transitions.requestCancel(owner, row);
     if (rows.stateOf(row) !== "delayed") return;
-    // The pending record is not read. Its successor's key lets an erasure find the outcome.
+    // The pending record is not read, so the job gets an outcome of its own only if its successor can describe it.
     const { jobId: id = "", record = { value: null } } = this.#change;
-    const isSame = rows.get(row, field.TENANT) === hashOfTenant(tenant);
-    const job: Identity = { ...identityOf(record), id, tenant: isSame ? tenant : "" };
-    this.#groups.outcomes.expect(owner, row, job);
+    const isSame =
+      rows.get(row, field.TENANT) === hashOfTenant(tenant) &&
+      rows.get(row, field.KEY_HASH) === keyHashOf(record.key);
+    if (isSame) this.#groups.outcomes.expect(owner, row, { ...identityOf(record), id, tenant });
   }
 
   #jobIn(row: number): Job | undefined {

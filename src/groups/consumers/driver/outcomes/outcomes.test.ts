@@ -102,6 +102,18 @@ describe("outcomes", () => {
       assert.equal(await resultOfId(rig, "job1"), undefined);
     }));
 
+  test("a delayed job that is replaced under another key is only counted, because an erasure would miss it", () =>
+    withOutcomes(async (rig) => {
+      for (const key of ["old", "old", "new"]) {
+        await addJob(rig, "job", {
+          delayMs: 1_000,
+          replace: true,
+          record: { key: bytes(key), value: null },
+        });
+      }
+      assert.equal(await endings(rig), "job cancelled, 1 cancelled");
+    }));
+
   test("the next leader writes the count of an interrupted bulk cancellation", () =>
     withOutcomes(async (rig) => {
       await addJobs(rig, "job", 3);
