@@ -216,7 +216,8 @@ function ownStatesOf(job: Job, group: Group): JobReport["state"][] {
   if (state !== "skipped" && !isLost(job, group)) return state === "rejected" ? shown : [state];
   if (hasRow && !mayLackRow) return ["cancelled", ...shown];
   // The owner's row shows another group that a deleted offset has had a job.
-  const isShown = hasRow || mayBeCancelled || state === "rejected" || (isNamed(job) && job.gone);
+  const mayShowName = isNamed(job) && (job.gone !== undefined || group === job.owner);
+  const isShown = hasRow || mayBeCancelled || state === "rejected" || mayShowName;
   return ["unknown", ...(isShown ? ["cancelled" as const] : []), ...shown];
 }
 
