@@ -11,7 +11,7 @@ await pool.query(`select pg_advisory_xact_lock(1); ${SCHEMA}`);
 const client = connect();
 // A payment that became a dead letter would be passed by later ones, so it holds up its account instead.
 const ledger = client.topic("payments").consumer("ledger", { attempts: Infinity, leaseMs: 2_000 });
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => ledger.close());
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => ledger.close());
 await ledger.run(async (payment) => {
   const isNew = await book(pool, payment);
   console.log(`${isNew ? "booked" : "skipped"} ${payment.partition}/${payment.offset}`);
