@@ -6,8 +6,8 @@ export async function openQueue(client, name) {
       return queue.add(data, { id, priority });
     },
     async wait(job) {
-      const { state, error } = await queue.wait(job.id, { timeoutMs: 60_000 });
-      if (state !== "finished") throw new Error(error ?? `the job is ${state}`);
+      const { state, errorMessage } = await queue.wait(job.id, { timeoutMs: 60_000 });
+      if (state !== "finished") throw new Error(errorMessage ?? `the job is ${state}`);
     },
     remove: (id) => queue.cancel(id),
     async waitingIds() {

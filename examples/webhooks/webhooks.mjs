@@ -3,9 +3,8 @@ import { json } from "node:stream/consumers";
 
 const DAY_MS = 86_400_000;
 
-export async function startWebhooks(client, { urlOf, store, onError }) {
-  const events = await client.queue("events");
-  const results = await client.queue("results");
+export async function startWebhooks(client, { urlOf, onError }) {
+  const events = await client.queue("events", { outcomes: true });
 
   async function accept(event) {
     // `add` drops the copies of an unfinished event, and `get` finds one that has ended.
@@ -32,13 +31,9 @@ export async function startWebhooks(client, { urlOf, store, onError }) {
     const { ok, status, body } = await fetch(urlOf(event), request);
     await body?.cancel();
     if (!ok) throw new Error(`status ${status}`);
-    job.add(results, event, { key: job.key });
+    return { status };
   }
 
-  const running = Promise.all([
-    events.work(send, { ratePerSecond: 10, timeoutMs: 10_000, onError }).done,
-    // A queue is a topic with a group, so a consumer can handle its jobs in batches.
-    client.topic(results.name).consumer(results.group).runBatch(store, { size: 100 }),
-  ]).finally(() => front.close());
-  return { front, running };
+  const worker = events.work(send, { ratePerSecond: 10, timeoutMs: 10_000, onError });
+  return { front, running: worker.done.finally(() => front.close()) };
 }

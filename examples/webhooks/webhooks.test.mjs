@@ -15,9 +15,8 @@ async function start(t, { statuses = [], onError } = {}) {
   const client = server.client();
   const receiver = createServer((_, response) => response.writeHead(statuses.shift() ?? 200).end());
   const url = await listen(receiver);
-  const stored = [];
-  const store = (records) => stored.push(...records.map((record) => record.json().id));
-  const { front, running } = await startWebhooks(client, { urlOf: () => url, store, onError });
+  const { front, running } = await startWebhooks(client, { urlOf: () => url, onError });
+  const events = await client.queue("events");
   const frontUrl = await listen(front);
   t.after(async () => {
     await Promise.all([client.close(), running]);
@@ -26,8 +25,14 @@ async function start(t, { statuses = [], onError } = {}) {
   });
   return {
     server,
-    client,
-    stored,
+    events,
+    async delivered() {
+      const ids = [];
+      for await (const { id, result } of events.outcomes()) {
+        if (result?.status === 200) ids.push(id);
+      }
+      return ids;
+    },
     async post(id, type, invoice) {
       const body = JSON.stringify({ id, type, invoice, customer: "ada" });
       assert.equal((await fetch(frontUrl, { method: "POST", body })).status, 200);
@@ -36,32 +41,31 @@ async function start(t, { statuses = [], onError } = {}) {
 }
 
 test("drops a duplicate, retries in order, and cancels the reminder of a paid invoice", async (t) => {
-  const { server, client, post, stored } = await start(t, { statuses: [500], onError() {} });
+  const { server, events, post, delivered } = await start(t, { statuses: [500], onError() {} });
   await post("e1", "created", "i1");
   await post("e1", "created", "i1");
   await post("e2", "created", "i2");
   await post("e3", "paid", "i1");
   await server.idle();
-  assert.deepEqual(stored, []);
+  assert.deepEqual(await delivered(), []);
 
   await server.advance(1_000);
-  assert.deepEqual(stored, ["e1", "e2", "e3"]);
-  const events = await client.queue("events");
+  assert.deepEqual(await delivered(), ["e1", "e2", "e3"]);
   assert.equal((await events.get("reminder-i1")).state, "cancelled");
   assert.equal((await events.get("reminder-i2")).state, "delayed");
   assert.equal((await events.counts()).delayed, 1);
 
   await post("e2", "created", "i2");
   await server.advance(1_000);
-  assert.deepEqual(stored, ["e1", "e2", "e3"]);
+  assert.deepEqual(await delivered(), ["e1", "e2", "e3"]);
 });
 
 test("sends a reminder for an invoice that is open after a day", async (t) => {
-  const { server, post, stored } = await start(t);
+  const { server, post, delivered } = await start(t);
   await post("e1", "created", "i1");
   await server.advance(86_400_000 - 1);
-  assert.deepEqual(stored, ["e1"]);
+  assert.deepEqual(await delivered(), ["e1"]);
 
   await server.advance(1);
-  assert.deepEqual(stored, ["e1", "e1-reminder"]);
+  assert.deepEqual(await delivered(), ["e1", "reminder-i1"]);
 });
