@@ -93,6 +93,39 @@ test("examples/webhooks passes its tests", (t) => {
   runProgram("npm", ["test"], { cwd: install(t, "webhooks") });
 });
 
+test("examples/exports passes its tests, and finishes an export despite a repeated SIGTERM", async (t) => {
+  const cwd = install(t, "exports");
+  runProgram("npm", ["test"], { cwd });
+
+  const ports = freePorts(join(cwd, "data"));
+  const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd, env: ports });
+  const env = { PROGLOG_ADDRESS: server.grpc, PORT: "0" };
+  const { child, ended } = startScript(t, "main.mjs", cwd, env);
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  async function lineWith(prefix: string): Promise<string> {
+    for (let line = await lines.next(); line.done !== true; line = await lines.next()) {
+      if (line.value.startsWith(prefix)) return line.value;
+    }
+    assert.fail(`the program has exited without printing "${prefix}"`);
+  }
+
+  const url = await lineWith("http:");
+  assert.match(await (await fetch(url)).text(), /Cancel/);
+  // An open event stream must not keep the program alive.
+  const events = await fetch(`${url}events`);
+  assert.equal((await fetch(`${url}exports/orders`, { method: "POST" })).status, 202);
+  await lineWith("exporting");
+  for (let count = 0; count < 2; count++) {
+    child.kill("SIGTERM");
+    await lineWith("finishing");
+  }
+  assert.deepEqual(await ended, [0, null]);
+  assert.equal(events.status, 200);
+  const outcomes = ["proglog", "consume", "--topic", "exports.exports-workers.outcomes"];
+  assert.match(runProgram("npx", outcomes, { cwd, env }), /acme\/orders\.csv/);
+  assert.equal(await server.end("SIGTERM"), 0, server.stderr());
+});
+
 test("examples/job-queue passes its tests", (t) => {
   runProgram("npm", ["test"], { cwd: install(t, "job-queue") });
 });
