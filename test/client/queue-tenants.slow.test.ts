@@ -4,11 +4,16 @@ import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
 import { Deferred, type ProglogError } from "../../src/base/index.ts";
 import * as browser from "../../src/clients/browser/index.ts";
-import type { ActiveJob, Client } from "../../src/clients/node/index.ts";
+import type { ActiveJob, Client, NewJob } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 
 const HOUR_MS = 3_600_000;
 const INVALID = { code: "INVALID_ARGUMENT" };
+
+/** Only jobs of high priority are leased in runs. */
+function runOf(ids: readonly string[]): NewJob<string>[] {
+  return ids.map((id) => ({ data: "", id, key: "ada", priority: "high" }));
+}
 
 for (const kind of ["node", "browser"] as const) {
   describe(kind, () => {
@@ -177,13 +182,28 @@ for (const kind of ["node", "browser"] as const) {
       assert.deepEqual(seen, []);
     });
 
+    test("a run continues behind a cancelled job that has returned, and repeats nothing", async () => {
+      const queue = await open();
+      await queue.addAll(runOf(["a", "b", "c"]));
+      const runs: string[] = [];
+      await using _worker = queue.work((job) => runs.push(job.id) === 1 && queue.cancel("b"), {
+        perKey: 3,
+        onFinished: () => undefined,
+      });
+      await server.idle();
+      const { finished, cancelled } = await queue.stats();
+      assert.deepEqual([runs, finished, cancelled], [["a", "b", "c"], 2, 1]);
+    });
+
     test("cancelling one job of a perKey run leaves the others alone", async () => {
       const queue = await open();
       const ids = ["a", "b", "c", "d", "e"];
-      await queue.addAll(ids.map((id) => ({ data: "", id, key: "ada" })));
+      await queue.addAll(runOf(ids));
       const finished: string[] = [];
+      let leased = 0;
       await using _worker = queue.work(
         async (job) => {
+          if (job.id === "a") leased = (await queue.counts()).active;
           if (job.id === "a") await queue.cancel("d");
           if (job.id !== "b") return;
           await Promise.all([once(job.signal, "abort"), queue.cancel(job)]);
@@ -192,6 +212,7 @@ for (const kind of ["node", "browser"] as const) {
       );
       const states = await Promise.all(ids.map(async (id) => (await queue.wait(id)).state));
       await server.idle();
+      assert.equal(leased, ids.length);
       assert.deepEqual(states, ["finished", "cancelled", "finished", "cancelled", "finished"]);
       assert.deepEqual(finished.sort(), ["a", "c", "e"]);
     });

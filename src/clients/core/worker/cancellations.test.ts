@@ -14,8 +14,10 @@ const RULES: RetryRules = {
   afterSuccess: undefined,
 };
 
+/** Rejects the result for offset 0. */
 function cancelled(name: string): Partial<WorkResponse> {
-  const error = new ProglogError("LEASE_LOST", "", { details: { reason: JOB_CANCELLED } });
+  const details = { reason: JOB_CANCELLED, offset: "0" };
+  const error = new ProglogError("LEASE_LOST", "", { details });
   return { refused: [{ lease: name, error }] };
 }
 
@@ -68,6 +70,17 @@ test("the cancellation of a job that has returned does not abort the next one of
   assert.deepEqual(done.results, ["a done 0"]);
   await done.answer();
   assert.deepEqual([records[1]?.signal.aborted, script.warnings], [false, []]);
+});
+
+test("a call that finishes a cancelled job and extends the next one aborts nothing", async () => {
+  const { script, records, ends } = await running([0, 1], { perKey: 2 });
+  ends[0]?.resolve();
+  await script.pass();
+  void records[1]?.progress(1).then(() => undefined);
+  const call = await script.call();
+  assert.deepEqual(call.results, ["a done 0", "a extend 1"]);
+  await call.answer([], cancelled("a"));
+  assert.equal(records[1]?.signal.aborted, false);
 });
 
 test("a cancelled handler that outlasts timeoutMs frees its slot without an error", async () => {

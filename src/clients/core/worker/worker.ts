@@ -331,7 +331,7 @@ export class Worker {
     const held = this.#held.get(lease);
     const sent = results.filter((result) => result.lease === lease);
     if (error.details["reason"] === JOB_CANCELLED) {
-      if (held !== undefined) this.#cancelled(held, sent);
+      if (held !== undefined) this.#cancelled(held, Number(error.details["offset"]));
       return;
     }
     if (sent.some((result) => this.#afterCancellation.has(result))) return;
@@ -363,11 +363,10 @@ export class Worker {
     }
   }
 
-  #cancelled(held: HeldLease, sent: readonly WorkResult[]): void {
+  #cancelled(held: HeldLease, offset: number): void {
     const { handling } = held;
-    // In a run, the cancelled job may have returned already. The next extension then reports that.
-    const offset = held.offsetAt(held.next);
-    if (held.isRevoked || !sent.some((result) => result.offset === offset)) return;
+    // In a run, the cancelled job may have returned already, and the next one may be running.
+    if (held.isRevoked || offset !== held.offsetAt(held.next)) return;
     held.cancellation = cancellationOf(handling ? this.#describe(handling.record) : "the job");
     if (handling === undefined) this.#continue(held);
     else this.#abort(handling, held.cancellation);
