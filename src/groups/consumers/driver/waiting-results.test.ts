@@ -10,6 +10,7 @@ import type { Topics } from "#server/service";
 import { Fixture } from "../core/testing/fixture.ts";
 import type { Attachments } from "./attachments.ts";
 import * as limits from "./limits.ts";
+import { cancelAll, statesOf } from "./testing/jobs.ts";
 import { bytes, KEY, offsetsOf, resultOf, textOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 import { WaitingResults } from "./waiting-results.ts";
@@ -24,10 +25,11 @@ function withMail(lease: Lease, offset: number) {
 }
 
 /** Lets the results of three records with one key wait for room in the topic `mail`. */
-async function holdThree(t: TestContext, rig: Rig) {
+async function holdThree(t: TestContext, rig: Rig, onLease?: () => Promise<unknown>) {
   await rig.createTopic("mail");
   await rig.produce(["a", "a", "a"]);
   const lease = await rig.leaseOne({ runRecords: 3 });
+  await onLease?.();
   const full = t.mock.method(rig.topics, "room", () => ({
     diskRejection: () => undefined,
     backlogRejection: () => FULL,
@@ -62,6 +64,14 @@ for (const [erased, mailed, again] of [
       assert.deepEqual(offsetsOf(await rig.lease({ runRecords: 3 })), again);
     }));
 }
+
+test("the waiting outputs of a job that was cancelled while it ran are dropped", (t) =>
+  withRig(async (rig) => {
+    const { open, mails } = await holdThree(t, rig, () => cancelAll(rig, 1));
+    open();
+    await rig.pass(limits.roomCheckMs);
+    assert.deepEqual([await mails(), await statesOf(rig)], ["0 2", "finished cancelled finished"]);
+  }));
 
 test("applied results free their memory, and the group no longer waits", (t) =>
   withRig(async (rig) => {

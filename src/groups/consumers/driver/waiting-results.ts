@@ -8,7 +8,7 @@
  */
 import { NO_ROOM, outcomesTopicOf, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
-import { finish, requeue, rowsFinishedBy, transitions } from "#groups/consumers/core";
+import { finish, isCancelling, requeue, rowsFinishedBy, transitions } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
@@ -205,7 +205,8 @@ export class WaitingResults {
         next !== undefined && lane.list === group.deferred;
         next = results[0]
       ) {
-        const { offset, outputs, ending, rerunAtMs = 0 } = next;
+        const { offset, ending, rerunAtMs = 0 } = next;
+        const outputs = isCancelling(lane.source, offset) ? [] : next.outputs;
         if (offset < lane.from || isErasedIn(this.#topics, lane.source, offset)) break;
         const error = this.rejection(lane.source, next, entry.room);
         if (error !== undefined) {
@@ -225,7 +226,7 @@ export class WaitingResults {
         if (
           steps >= consumerLimits.groupStepsPerTurn ||
           !changes.hasCapacity ||
-          !entry.fit(placed, ending && outcomeBytes(ending))
+          !this.#outcomes.fit(entry, group, placed, ending)
         ) {
           group.wake();
           return steps;

@@ -63,7 +63,11 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
         : { topic, partition: 0, record: deadLetterOf(lane, found, error) };
     const letters = letter === undefined ? [] : [letter];
     steps += limits.stepsPerCall;
-    if (steps > consumerLimits.groupStepsPerTurn || !changes.hasCapacity || !entry.fit(letters)) {
+    const hasOutcome = group.outcomesTopicId !== 0 && letter !== undefined;
+    const job = hasOutcome && found.kind === "record" ? identityOf(found.record) : undefined;
+    const ending = hasOutcome ? { job, errorMessage: error.message } : undefined;
+    const isInBudget = steps <= consumerLimits.groupStepsPerTurn && changes.hasCapacity;
+    if (!isInBudget || !groups.outcomes.fit(entry, group, letters, ending)) {
       group.wake();
       break;
     }
@@ -72,10 +76,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       const dead = transitions.rowFor(lane);
       letter.onPlaced = transitions.die(lane, keyHashOf(letter.record.key));
       entry.add(letters);
-      if (group.outcomesTopicId !== 0) {
-        const job = found.kind === "record" ? identityOf(found.record) : undefined;
-        groups.outcomes.add(entry, group, dead, { job, errorMessage: error.message });
-      }
+      if (ending !== undefined) groups.outcomes.add(entry, group, dead, ending);
     }
     active.letterError = undefined;
     const following = lane.next;

@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { outcomesTopicOf } from "#base";
+import { Attachments } from "../attachments.ts";
+import { attachedEntryBytesMax } from "../limits.ts";
+import { later, send } from "../testing/delays.ts";
 import {
   addJob,
   addJobs,
@@ -172,6 +175,48 @@ describe("outcomes", () => {
       ).reset({ ...KEY, offsets: [{ partition: 0, offset: 1 }] });
       await rig.report(resultOf(await rig.leaseOne(), "done", { result: "7" }));
       assert.deepEqual(await listed(), ["job1=7", "job0=0"]);
+    }));
+
+  test("the outcomes of jobs with large keys are spread over entries", (t) =>
+    withOutcomes(async (rig) => {
+      const batches = t.mock.method(Attachments.prototype, "batches");
+      const record = { key: new Uint8Array(60_000), value: null };
+      for (let at = 0; at < 10; at++) await addJobs(rig, `${at}-`, 10, { record });
+      const ids = Array.from({ length: 100 }, (_, at) => `${Math.floor(at / 10)}-${at % 10}`);
+      // This loads the records into the cache.
+      await listAll(rig, "waiting");
+      await send(
+        rig,
+        ids.map((jobId) => later("small", { jobId, replace: true })),
+      );
+      const { totals } = await groupOf(rig);
+      await rig.until(() => totals.cancelled === 100 && totals.unreported === 0);
+      await rig.pass(0);
+      assert.equal(rig.topics.partition({ topic: TOPIC, partition: 0 })?.highWatermark, 100);
+      const sizes = batches.mock.calls.map(({ result = [] }) =>
+        result.reduce((sum, { batch }) => sum + batch.length, 0),
+      );
+      assert.ok(Math.max(...sizes) < 1.1 * attachedEntryBytesMax, sizes.join());
+    }));
+
+  test("an ending waits while the topic seems to be changing, because that change can fail", (t) =>
+    withOutcomes(async (rig) => {
+      await addJobs(rig, "job", 3);
+      const [first = assert.fail(), second = assert.fail()] = await leaseJobs(rig, 2);
+      let left = 0;
+      t.mock.method(rig.topics, "isChanging", (topic: string) => topic === TOPIC && left-- > 0);
+      const { totals } = await groupOf(rig);
+      for (const end of [
+        () => rig.report(resultOf(first)),
+        () => rig.report(resultOf(second, "reject")).then(() => rig.until(() => totals.dead === 1)),
+        () => cancelId(rig, "job2"),
+      ]) {
+        left = 3;
+        await end();
+      }
+      await rig.until(() => totals.unreported === 0);
+      await rig.pass(0);
+      assert.equal(await endings(rig), "job0 finished, job1 dead, job2 cancelled");
     }));
 
   test("a deleted topic ends them, and its successor has no result of an earlier job", () =>

@@ -69,6 +69,12 @@ export class Outcomes {
     this.#topics = topics;
   }
 
+  /** Like `Attachments.fit`, for the records that end a job together with its outcome. */
+  fit(entry: Attachments, group: Group, records: readonly Attachment[], ending?: Ending): boolean {
+    if (ending === undefined) return entry.fit(records);
+    return this.#isOpen(entry, group) && entry.fit(records, outcomeBytes(ending));
+  }
+
   /** Call it when the job in `row` has just ended. */
   add(entry: Attachments, group: Group, row: number, { job, result, errorMessage }: Ending): void {
     const { rows } = group;
@@ -141,20 +147,32 @@ export class Outcomes {
     if (this.#hasSummary(group)) group.context.changes.groupValue(group);
   }
 
-  /** Adds the outcomes of the jobs that the entry has cancelled. Call it last. */
+  /**
+   * Adds the outcomes of the jobs that the entry has cancelled. Call it last. Those that do not fit follow in the next
+   * entries, or in a summary of the next leader.
+   */
   flush(entry: Attachments): void {
     const context = this.#context;
     const { rows } = context.table;
+    const postponed = new Set<Group>();
     for (const [row, { ticket, job }] of this.#expected) {
       const state = rows.stateOf(row);
       const isSame = state !== "free" && rows.get(row, field.TICKET) === ticket;
       if (isSame && isUnfinished(state)) continue;
-      this.#expected.delete(row);
       const group = isSame && state === "cancelled" ? context.groupOf(row) : undefined;
-      if (group !== undefined && group.totals.unreported > 0) this.add(entry, group, row, { job });
+      if (group !== undefined && group.totals.unreported > 0) {
+        if (entry.bytes >= limits.attachedEntryBytesMax || !this.#isOpen(entry, group)) {
+          postponed.add(group);
+          group.wake();
+          continue;
+        }
+        context.changes.groupValue(group);
+        this.add(entry, group, row, { job });
+      }
+      this.#expected.delete(row);
     }
     for (const group of context.changes.groups) {
-      if (!this.#hasSummary(group)) continue;
+      if (!this.#hasSummary(group) || postponed.has(group) || !this.#isOpen(entry, group)) continue;
       const { totals } = group;
       this.#append(entry, group, {
         state: "cancelled",
@@ -175,11 +193,15 @@ export class Outcomes {
     if (attachment !== undefined) entry.add([attachment]);
   }
 
-  /** Undefined if the topic is being deleted. The log would reject the whole entry. */
-  #attachmentOf(group: Group, record: RecordInput): Attachment | undefined {
-    const topic = this.#topics.withId(group.outcomesTopicId)?.name;
-    const isOpen = group.outcomesTopicId !== 0 && topic !== undefined;
-    if (!isOpen || this.#topics.isChanging?.(topic) === true) return undefined;
-    return { topic, partition: 0, record };
+  /** Whether the entry may append to the group's topic. A deletion that is in flight can still fail. */
+  #isOpen(entry: Attachments, { outcomesTopicId }: Group): boolean {
+    const topic = this.#topics.withId(outcomesTopicId)?.name;
+    return topic === undefined || entry.isOpen(topic);
+  }
+
+  /** Undefined if the topic was deleted. */
+  #attachmentOf({ outcomesTopicId }: Group, record: RecordInput): Attachment | undefined {
+    const topic = outcomesTopicId === 0 ? undefined : this.#topics.withId(outcomesTopicId)?.name;
+    return topic === undefined ? undefined : { topic, partition: 0, record };
   }
 }
