@@ -297,13 +297,13 @@ export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): voi
   requeue(lane);
 }
 
-/** Schedules the lane's first record to be written to the dead-letter topic. If it is leased, the lease ends. */
+/** Ends the lane's lease, and schedules the dead letter of its first record, unless that is marked as cancelled. */
 export function doom(lane: Lane, reason: string): void {
   const { context } = lane.source.group;
   endLease(lane);
   lane.endedSerial = context.serial - 1;
-  lane.isDoomed = true;
-  fail(lane, errorOf(reason));
+  lane.isDoomed = !isCancelling(lane.source, lane.from);
+  if (lane.isDoomed) fail(lane, errorOf(reason));
   context.changes.lane(lane);
   requeue(lane);
 }

@@ -246,7 +246,7 @@ export class OperatorTable implements ConsumerTable {
         before !== "" && !isErasedIn(this.#groups.deps.topics, lane.source, lane.from);
       doom(lane, `skipped by an operator${isQuoted ? `; before that: ${before}` : ""}`);
       // On a full disk, this dead letter must not wait behind those that do not fit.
-      found.doomed.unshift(lane);
+      if (lane.isDoomed) found.doomed.unshift(lane);
       this.#groups.skipped.set(lane, lane.from);
     });
   }

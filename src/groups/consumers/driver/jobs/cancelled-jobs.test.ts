@@ -94,6 +94,16 @@ describe("a running job that is cancelled", () => {
       assert.equal(await statesOf(rig), "active cancelled waiting");
     }));
 
+  test("gets no dead letter if an operator skips it", () =>
+    withRig(async (rig) => {
+      await addJob(rig, "job");
+      await rig.leaseOne();
+      assert.ok(await cancelId(rig, "job"));
+      await (await rig.consumers.loaded()).skip(KEY, { topic: KEY.topic, partition: 0, offset: 0 });
+      await rig.pass(0);
+      assert.equal(await statesOf(rig), "cancelled");
+    }));
+
   test("is not changed if it has finished first", () =>
     withRig(async (rig) => {
       await addJob(rig, "job");
