@@ -93,7 +93,7 @@ function move(source: Source, cursor: number, kind: "start" | "chosen" | "restar
   });
   removeSpan(source, "forgotten", later);
   if (kind !== "restart") removeSpan(source, "cancelled", later);
-  const reached = Math.max(source.replayedTo, source.cursor, source.diverted.end);
+  const reached = reachedIn(source);
   source.replayedTo = reached > cursor ? reached : 0;
   removeSpan(source, "diverted", later);
   dropLanes(source);
@@ -120,6 +120,11 @@ function move(source: Source, cursor: number, kind: "start" | "chosen" | "restar
     addSpan(group.dead, "settled", range);
     removeSpan(group.dead, "wanted", range);
   }
+}
+
+/** The jobs below this offset may have ended, and have lost their rows. */
+function reachedIn({ replayedTo, cursor, diverted }: Source): number {
+  return Math.max(replayedTo, cursor, diverted.end);
 }
 
 /** Frees all rows of a group that is being deleted, and has no lanes. */
@@ -149,6 +154,12 @@ export function transferIds(from: Group, to: Group): void {
   for (const { partition, cancelled } of from.isStandby ? from.partitions : []) {
     const source = to.partitions[partition] as Source;
     for (const range of cancelled.within(source.cursor)) addSpan(source, "cancelled", range);
+  }
+  for (const source of from.partitions) {
+    const heir = to.partitions[source.partition] as Source;
+    if (reachedIn(source) <= Math.max(heir.cursor, heir.replayedTo)) continue;
+    heir.replayedTo = reachedIn(source);
+    context.changes.source(heir);
   }
   for (const row of rowsOf(from)) {
     if (!rows.has(row, HAS_NAME)) continue;

@@ -52,9 +52,13 @@ export function nextInTurn(
       const records = recordsOf(sourceOf(group, row));
       const offset = offsetOf(group, row);
       if (offset < records.end && records.recordAt(offset, "front") === undefined) return "reading";
+      if (offset >= records.end) {
+        // The job is behind an open transaction. The tenant's retries are not.
+        if (heap === turn.waiting && turn.due?.size) turn.isRetryNext = true;
+        else turns.push(turn);
+        continue;
+      }
       turns.push(turn);
-      // The job is behind an open transaction.
-      if (offset >= records.end) continue;
       const lane = openFor(group, row);
       makeReady(lane);
       turn.isRetryNext = heap === turn.waiting;

@@ -70,7 +70,10 @@ export interface SourceValue {
   readonly deadBelow: number;
   /** For `DEAD_LETTERS`: the id of the topic that the offsets of letters refer to. Otherwise 0. */
   readonly lettersTopicId: number;
-  /** After a reset: the records below this offset may have a tenant, but no row. 0 once the group has passed them. */
+  /**
+   * After a reset or a change of the ids' owner: the records below this offset may have a tenant, but no row. 0 once the
+   * group has passed them.
+   */
   readonly replayedTo: number;
 }
 

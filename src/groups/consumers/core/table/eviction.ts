@@ -28,10 +28,12 @@ export function hasRoomForRows({ topic, owner, context }: Group, count: number):
  * group, because the ids that fill its share may be behind that record.
  */
 export function hasRoomForFailures(group: Group): boolean {
-  const { retrying, postponed, redriven } = group.heldCounts;
+  const { waiting, retrying, postponed, redriven } = group.heldCounts;
   const { byTopic, rowsMax } = group.context.table;
   const reserve = rowsMax * RESERVED_ROWS_FRACTION;
-  const mayUseReserve = retrying + postponed + redriven < reserve;
+  // The cursor makes a row for each job that it diverts, and must not fill the shares of other topics with them.
+  const mayDivert = waiting < reserve || hasRoomForRows(group, -reserve);
+  const mayUseReserve = mayDivert && retrying + postponed + redriven < reserve;
   return hasRoomForRows(group, 1) || (mayUseReserve && byTopic.total < rowsMax + reserve);
 }
 

@@ -1,12 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import {
-  asTransactional,
-  CONSUMER_ORDERS,
-  encodeBatch,
-  limits as baseLimits,
-  seededRandom,
-} from "#base";
+import { CONSUMER_ORDERS, limits as baseLimits, seededRandom } from "#base";
 import type { ListedJob } from "#base";
 import { findPartition } from "#server/service";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
@@ -127,17 +121,9 @@ for (const partitions of [1, 2]) {
 
 test("markers, aborted records and open transactions are not listed", () =>
   withRig(async (rig) => {
-    const { transactions, appends } = rig.replica;
     const transact = async (value: string, partition: number, commit?: boolean): Promise<void> => {
-      const transactionalId = value;
-      const producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
-      const stamp = { ...producer, sequence: 0 };
-      const batch = asTransactional(encodeBatch([{ value: bytes(value) }], { stamp, nowMs: 1 }));
-      const transaction = { transactionalId, addsPartition: true };
-      const to = { topic: KEY.topic, partition };
-      await appends.appendBatch(batch, { to, transaction, adoptsProducer: true });
-      if (commit === undefined) return;
-      await transactions.end({ transactionalId, producer, commit, raisesEpoch: true }, {});
+      const end = await rig.transact(value, partition);
+      if (commit !== undefined) await end(commit);
     };
     await transact("first", 0, true);
     await transact("aborted", 1, false);

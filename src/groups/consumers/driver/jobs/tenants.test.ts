@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { asTransactional, encodeBatch, TENANT_HEADER } from "#base";
+import { TENANT_HEADER } from "#base";
 import type { WorkSettings } from "#base";
 import { checkIndexes } from "../../core/testing/snapshot.ts";
 import {
@@ -8,6 +8,7 @@ import {
   addJobs,
   CALLER,
   cancelId,
+  finish,
   groupOf,
   idsOf,
   leaseJobs,
@@ -153,22 +154,54 @@ describe("tenants take turns", () => {
 
   testQueue("but a job behind an open transaction waits for its end", async (rig) => {
     await addJob(rig, "b0", { tenant: "b" });
-    const { transactions } = rig.topics;
-    const transactionalId = "writer";
-    const producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
-    const stamp = { ...producer, sequence: 0 };
-    const batch = asTransactional(encodeBatch([{ value: null }], { nowMs: 1, stamp }));
-    const transaction = { transactionalId, addsPartition: true };
-    await rig.topics.appendBatch(batch, { to: { topic: KEY.topic, partition: 0 }, transaction });
+    const end = await rig.transact("open");
     await addJob(rig, "a0", { tenant: "a" });
     assert.equal(await drain(rig), "b0");
-    await transactions.end({ transactionalId, producer, commit: false, raisesEpoch: true }, {});
+    await end(false);
     assert.equal(await drain(rig), "a0");
     assert.deepEqual(
       rig.events.filter((event) => event === "consumer.read-failed"),
       [],
     );
   });
+
+  testQueue("and their retries do not wait for a job behind an open transaction", async (rig) => {
+    await addJobs(rig, "a", 2, { tenant: "a" });
+    const leases = await leaseJobs(rig, 2);
+    const end = await rig.transact("open");
+    await addJob(rig, "a2", { tenant: "a" });
+    await rig.report(...leases.map((each) => resultOf(each, "fail", { delayMs: 0 })));
+    assert.equal(await drain(rig), "a0 a1");
+    await end(false);
+    assert.equal(await drain(rig), "a2");
+  });
+
+  testQueue("and the cursor diverts no more jobs than the topic's share allows", async (rig) => {
+    await rig.failOver(withRoomFor(256));
+    const headers = [{ key: TENANT_HEADER, value: bytes("a") }];
+    await rig.produce(Array.from({ length: 400 }, () => ({ value: null, headers })));
+    let leases = await leaseJobs(rig, 9, { tenantConcurrency: 1 });
+    const { context, totals } = await groupOf(rig);
+    assert.ok(context.table.byTopic.admits("neighbour", 16));
+    for (; leases.length > 0; leases = await leaseJobs(rig, 100)) {
+      await rig.report(...leases.map((each) => resultOf(each)));
+    }
+    assert.equal(totals.finished, 400);
+  });
+
+  test("in the order of a key, although the previous owner of the ids has forgotten a job", () =>
+    withRig(async (rig) => {
+      await rig.work({ group: "first" });
+      await rig.produce(["plain"]);
+      await addJob(rig, "a0", { tenant: "a", ...keyed("k") });
+      await finish(rig, 2, "first");
+      await rig.pass(25 * 3_600_000);
+      await rig.pass(1_000);
+      await addJob(rig, "a1", { tenant: "a", ...keyed("k") });
+      await openQueue(rig);
+      await rig.failOver();
+      assert.deepEqual(offsetsOf(await leaseJobs(rig, 9)), [0, 1]);
+    }));
 
   test("if they were added before the queue's group existed", () =>
     withRig(async (rig) => {

@@ -1,7 +1,7 @@
 /** The driver over a real log with one voter, and a clock that the test advances. */
 import assert from "node:assert/strict";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { decodeBatch, encodeBatch, seededRandom, silentObserver } from "#base";
+import { asTransactional, decodeBatch, encodeBatch, seededRandom, silentObserver } from "#base";
 import type {
   DecodedRecord,
   Lease,
@@ -96,6 +96,20 @@ export class Rig {
     );
     const to = { topic: KEY.topic, partition };
     await this.topics.appendBatch(encodeBatch(inputs, { nowMs: 1 }), { to });
+  }
+
+  /** Appends a record in a transaction. The returned function commits or aborts that. */
+  async transact(value: string, partition = 0): Promise<(commit: boolean) => Promise<unknown>> {
+    const { transactions, appends } = this.replica;
+    const transactionalId = value;
+    const producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
+    const stamp = { ...producer, sequence: 0 };
+    const batch = asTransactional(encodeBatch([{ value: bytes(value) }], { stamp, nowMs: 1 }));
+    const transaction = { transactionalId, addsPartition: true };
+    const to = { topic: KEY.topic, partition };
+    await appends.appendBatch(batch, { to, transaction, adoptsProducer: true });
+    return (commit) =>
+      transactions.end({ transactionalId, producer, commit, raisesEpoch: true }, {});
   }
 
   async read(topic: string, partition = 0): Promise<DecodedRecord[]> {
