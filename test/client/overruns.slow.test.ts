@@ -29,7 +29,6 @@ class Stubborn {
 /** Checks that no other job can take the id or the key of the first one. */
 async function assertHeld(syncs: Queue<string>, { started }: Stubborn): Promise<void> {
   assert.equal((await syncs.get("old"))?.state, "active");
-  assert.equal(await syncs.cancel("old"), false);
   assert.equal((await syncs.add("duplicate", { id: "old" })).duplicate, true);
   assert.deepEqual(started, ["old 1"]);
 }
@@ -72,6 +71,21 @@ for (const kind of ["node", "browser"] as const) {
       job.gate.resolve();
       await syncs.wait("new", { timeoutMs: 60_000 });
       assert.deepEqual(job.started, ["old 1", "old 1", "new 1"]);
+    });
+
+    test("keeps its key and id after close() and a cancellation, until it returns", async () => {
+      await using server = await startTestServer();
+      const syncs = await open(server);
+      const job = new Stubborn();
+      await abandon(syncs, job);
+      assert.equal(await syncs.cancel("old"), true);
+      await using _ = syncs.work(job.handle);
+      await server.idle();
+      await assertHeld(syncs, job);
+      job.gate.resolve();
+      await syncs.wait("new", { timeoutMs: 60_000 });
+      assert.deepEqual(job.started, ["old 1", "new 1"]);
+      assert.equal((await syncs.get("old"))?.state, "cancelled");
     });
 
     test("that hangs after its timeout loses its job when the manual clock has passed a lease", async () => {
