@@ -26,7 +26,7 @@ export const BATCH_BUGS: readonly Mistake[] = [
   {
     name: "full-credit-after-failover",
     file: "src/groups/consumers/core/restore.ts",
-    find: "    group.rateUsedUntilMs = context.elapsedMs;\n",
+    find: "    group.rateUsedUntilMs = group.tenantRatesFromMs = context.elapsedMs;\n",
     replace: "",
     why: "each election lets a group exceed its rate",
   },
@@ -94,8 +94,8 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "old-token-accepted",
     file: "src/groups/consumers/core/results.ts",
-    find: "lease?.serial !== token.serial ||",
-    replace: "lease === undefined ||",
+    find: "lease?.serial === token.serial && lease.to",
+    replace: "lease !== undefined && lease.to",
     why: "a worker extends or ends the lease of another one",
   },
   {
