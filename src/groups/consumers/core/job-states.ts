@@ -85,12 +85,13 @@ export function countJobs(
       if (lane.row !== NO_ROW) {
         counts[rows.stateOf(lane.row) === "retrying" ? "retrying" : "waiting"] -= 1;
       }
-      // With this order, a lane does not list its offsets, and its `count` is an estimate.
-      const isSpan = group.order === "partition" && !lane.isHeld;
+      const { isRange } = lane;
       const from = waitingFrom(lane, facts);
-      const started = isSpan ? facts.countRecords(source, lane.from, from) : knownBelow(lane, from);
+      const started = isRange
+        ? facts.countRecords(source, lane.from, from)
+        : knownBelow(lane, from);
       counts[headStateOf(lane)] += started;
-      counts.waiting += isSpan
+      counts.waiting += isRange
         ? facts.countRecords(source, from, source.cursor)
         : lane.count - started;
     }
@@ -107,17 +108,13 @@ export function countJobsOfTenant(
   owner: Group | undefined,
   tenant: number,
 ): Record<UnfinishedState | "dead", number> {
-  const {
-    all = 0,
-    delayed = 0,
-    retrying = 0,
-  } = (group ?? owner)?.tenants.get(tenant)?.counts ?? {};
+  const known = (group ?? owner)?.tenants.get(tenant)?.counts;
+  const { all = 0, delayed = 0, retrying = 0 } = known ?? {};
   const dead = group?.deadByTenant.get(tenant) ?? 0;
   const counts = { waiting: all - delayed - retrying, delayed, active: 0, retrying, dead };
-  for (const {
-    lanes,
-    group: { rows },
-  } of group?.sources ?? []) {
+  if (group === undefined) return counts;
+  const { rows, sources } = group;
+  for (const { lanes } of sources) {
     for (const lane of lanes.values()) {
       const row = lane.hasHead ? rowOfHead(lane) : NO_ROW;
       if (row === NO_ROW || rows.get(row, TENANT) !== tenant) continue;

@@ -196,16 +196,15 @@ export function finish(
   const { totals } = lane.source.group;
   const cancelledBefore = totals.cancelled;
   if (outcome !== "dead" && outcome !== "held") endRows(lane, to, ENDED_STATES[outcome]);
-  const isSpan = lane.source.group.order === "partition" && !lane.isHeld;
-  const { source, from } = lane;
+  const { source, from, isRange } = lane;
   const { group } = source;
   const { context } = group;
-  const count = isSpan
+  const count = isRange
     ? recordsBelow(lane, to, outcome === "done" ? 0 : 1)
     : 1 + forgetBelow(lane, to);
   lane.count -= count;
   source.pending -= count;
-  if (isSpan) {
+  if (isRange) {
     lane.from = source.cancelled.skip(to);
     lane.hasHead = lane.count > 0;
   } else {
@@ -296,8 +295,7 @@ export function passHole(lane: Lane, { to, isGap }: Hole): void {
 
 /** Skips the lane's first record because it is no longer in the log. */
 export function skipHead(lane: Lane, records: SourceRecords): void {
-  const isSpan = lane.source.group.order === "partition" && !lane.isHeld;
-  if (isSpan) passHole(lane, holeAt(records, lane.from, "front"));
+  if (lane.isRange) passHole(lane, holeAt(records, lane.from, "front"));
   else finish(lane, lane.from + 1, "skipped");
   requeue(lane);
 }

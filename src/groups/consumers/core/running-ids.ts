@@ -203,11 +203,11 @@ function wake(lane: Lane): void {
 
 /** The offsets from `start` on that the lane's worker may be handling. With `order: "partition"`, they include gaps. */
 function* leasedOffsets(lane: Lane, start: number): Generator<number, void> {
-  const { lease, source } = lane;
+  const { lease } = lane;
   if (lease === undefined) return;
   // The late result of an expired lease can finish all records while this lease's handler is still running.
   const from = Math.min(lane.from, lease.to - 1);
-  if (source.group.order === "partition" && !lane.isHeld) {
+  if (lane.isRange) {
     for (let offset = Math.max(from, start); offset < lease.to; offset++) yield offset;
   } else {
     yield* [from, ...(lane.laterBelow(lease.to) ?? [])].filter((offset) => offset >= start);

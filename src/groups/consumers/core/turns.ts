@@ -33,9 +33,11 @@ export function nextInTurn(
   budget: Budget,
   others: () => Step,
 ): Step {
-  if (turns?.first === turns?.last || !hasCapacityForHeld(group)) return others();
+  const hasTenants = turns !== undefined && turns.first !== turns.last;
+  if (!hasTenants || !hasCapacityForHeld(group)) return others();
+  // The loop has gone around the ring when the turn without a tenant comes up a second time.
   let hasAsked = false;
-  for (let turn = turns?.first; turn !== undefined && turns !== undefined; turn = turns.first) {
+  for (let turn = turns.first; turn !== undefined; turn = turns.first) {
     const { tenant, heap } = turn;
     if (tenant === undefined) {
       if (hasAsked) break;

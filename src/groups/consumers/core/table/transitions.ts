@@ -124,10 +124,7 @@ export function append(group: Group, row: number, partition: number, keyHash: nu
 export function fail(lane: Lane, error: JobError): void {
   const { group } = lane.source;
   const row = rowFor(lane);
-  const isQueued = group.rows.stateOf(row) === "queued";
-  if (isQueued) indexState(group, row, -1);
-  group.rows.flag(row, field.HAS_FAILED);
-  if (isQueued) indexState(group, row, 1);
+  setFlag(group, row, field.HAS_FAILED);
   group.context.table.errors.set(row, error);
   group.context.changes.attachedBytes +=
     HELD_RECORD_BYTES + 3 * (error.text.length + error.message.length);
@@ -202,10 +199,7 @@ export function divertEarly(group: Group, row: number, isInOrder: boolean): bool
 export function requestCancel(group: Group, row: number): void {
   const { rows, context } = group;
   assert(isUnfinished(rows.stateOf(row)), "a job ends once");
-  const isReindexed = !isHeld(rows.stateOf(row));
-  if (isReindexed) indexState(group, row, -1);
-  rows.flag(row, field.IS_CANCELLING);
-  if (isReindexed) indexState(group, row, 1);
+  setFlag(group, row, field.IS_CANCELLING);
   context.table.cancelling.add(row);
   mark(group, row, REWRITTEN);
 }
@@ -516,6 +510,14 @@ function restate(
   rows.restate(row, group.id, state, timeMs, attempts);
   if (state !== "free") indexState(group, row, 1);
   mark(group, row, state === "dead" ? REWRITTEN : RESTATED);
+}
+
+/** Sets a flag that keeps a queued row from being evicted. */
+function setFlag(group: Group, row: number, flag: field.Flag): void {
+  const isQueued = group.rows.stateOf(row) === "queued";
+  if (isQueued) indexState(group, row, -1);
+  group.rows.flag(row, flag);
+  if (isQueued) indexState(group, row, 1);
 }
 
 function setNewest(group: Group, row: number, isNewest: boolean): void {

@@ -1,6 +1,6 @@
 /** Cancels a tenant's jobs in one state. A list finds them, because the records without a row can have a tenant too. */
 import type { CancellableState, JobReport } from "#base";
-import { NO_ROW, rangeOf } from "#groups/consumers/core";
+import { NO_ROW, rangeOf, transitions } from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { ConsumerKey } from "#server/service";
@@ -11,7 +11,6 @@ import { stopJob } from "./job-changes.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobList, type JobQuery } from "./job-list.ts";
 import { type Finding, type JobCaller, JobView } from "./job-lookup.ts";
-import { transitions } from "#groups/consumers/core";
 
 const PAGE_JOBS = 1_000;
 const QUERIES = {

@@ -78,24 +78,21 @@ export class Outcomes {
   /** Call it when the job in `row` has just ended. */
   add(entry: Attachments, group: Group, row: number, { job, result, errorMessage }: Ending): void {
     const { rows } = group;
-    const state = rows.stateOf(row);
-    const head = {
-      state: state === "finished" || state === "dead" ? state : "cancelled",
-      endedAt: group.context.wallMs,
-    } as const;
-    if (head.state === "cancelled") group.totals.unreported -= 1;
+    const stored = rows.stateOf(row);
+    const state = stored === "finished" || stored === "dead" ? stored : "cancelled";
+    if (state === "cancelled") group.totals.unreported -= 1;
     const partition = rows.get(row, field.PARTITION);
     const offset = positionOf(group, row);
     const isErased =
       offset >= 0 && this.#topics.partition({ topic: group.topic, partition })?.isErased(offset);
     if (job === undefined || isErased === true) {
-      this.#append(entry, group, { ...head, count: 1 });
+      this.#append(entry, group, summaryOf(group, state, 1));
       return;
     }
     const startedAt = rows.get(row, field.STARTED_MS);
     const isPlaced = offset >= 0;
     const outcome = {
-      state: head.state,
+      state,
       id: job.id || undefined,
       tenant: job.tenant || undefined,
       partition: isPlaced ? partition : undefined,
@@ -103,7 +100,7 @@ export class Outcomes {
       timestampMs: isPlaced ? job.timestampMs : undefined,
       addedAt: rows.has(row, field.HAS_ID) ? rows.get(row, field.ADDED_MS) : job.timestampMs,
       startedAt: startedAt || undefined,
-      endedAt: head.endedAt,
+      endedAt: group.context.wallMs,
       attempts: rows.get(row, field.FAILURES) || undefined,
       errorMessage: errorMessage || undefined,
     };
@@ -111,14 +108,9 @@ export class Outcomes {
     const value = result === undefined ? text : `${text.slice(0, -1)},"result":${result}}`;
     const headers = originHeaders(group, isPlaced ? { partition, offset } : undefined);
     if (job.keyDigest !== undefined) headers.push(job.keyDigest);
-    const attachment = this.#attachmentOf(group, {
-      key: job.key,
-      value: Buffer.from(value),
-      headers,
-    });
-    if (attachment === undefined) return;
-    if (result !== undefined) attachment.onPlaced = transitions.storeOutcome(group, row);
-    entry.add([attachment]);
+    const hasResult = result !== undefined && this.#topicOf(group) !== undefined;
+    const onPlaced = hasResult ? transitions.storeOutcome(group, row) : undefined;
+    this.#append(entry, group, { key: job.key, value: Buffer.from(value), headers }, onPlaced);
   }
 
   /** Gives an unfinished job an outcome of its own if it is cancelled. The returned function withdraws that. */
@@ -173,13 +165,8 @@ export class Outcomes {
     }
     for (const group of context.changes.groups) {
       if (!this.#hasSummary(group) || postponed.has(group) || !this.#isOpen(entry, group)) continue;
-      const { totals } = group;
-      this.#append(entry, group, {
-        state: "cancelled",
-        endedAt: context.wallMs,
-        count: totals.unreported,
-      });
-      totals.unreported = 0;
+      this.#append(entry, group, summaryOf(group, "cancelled", group.totals.unreported));
+      group.totals.unreported = 0;
     }
   }
 
@@ -187,21 +174,29 @@ export class Outcomes {
     return group.totals.unreported > 0 && !this.#bulks.has(group);
   }
 
-  #append(entry: Attachments, group: Group, outcome: StoredOutcome): void {
-    const value = Buffer.from(JSON.stringify(outcome));
-    const attachment = this.#attachmentOf(group, { value, headers: originHeaders(group) });
-    if (attachment !== undefined) entry.add([attachment]);
+  /** Appends nothing if the topic was deleted. */
+  #append(
+    entry: Attachments,
+    group: Group,
+    record: RecordInput,
+    onPlaced?: transitions.Place,
+  ): void {
+    const topic = this.#topicOf(group);
+    if (topic !== undefined) entry.add([{ topic, partition: 0, record, onPlaced }]);
   }
 
   /** Whether the entry may append to the group's topic. A deletion that is in flight can still fail. */
-  #isOpen(entry: Attachments, { outcomesTopicId }: Group): boolean {
-    const topic = this.#topics.withId(outcomesTopicId)?.name;
+  #isOpen(entry: Attachments, group: Group): boolean {
+    const topic = this.#topicOf(group);
     return topic === undefined || entry.isOpen(topic);
   }
 
-  /** Undefined if the topic was deleted. */
-  #attachmentOf({ outcomesTopicId }: Group, record: RecordInput): Attachment | undefined {
-    const topic = outcomesTopicId === 0 ? undefined : this.#topics.withId(outcomesTopicId)?.name;
-    return topic === undefined ? undefined : { topic, partition: 0, record };
+  #topicOf({ outcomesTopicId }: Group): string | undefined {
+    return outcomesTopicId === 0 ? undefined : this.#topics.withId(outcomesTopicId)?.name;
   }
+}
+
+function summaryOf(group: Group, state: StoredOutcome["state"], count: number): RecordInput {
+  const outcome: StoredOutcome = { state, endedAt: group.context.wallMs, count };
+  return { value: Buffer.from(JSON.stringify(outcome)), headers: originHeaders(group) };
 }
