@@ -331,7 +331,18 @@ export function planRelease(
     };
     return [{ ...records.tombstone(key), onAdded }];
   }
+  const { terms } = pending;
+  const { cancelling } = context.groups.core.context.table;
+  if (cancelling.size > 0 && cancelling.has(rowOfPending(context, topic, terms.id))) {
+    return [following(context.groups, topic, { key, terms }, records.tombstone(key))];
+  }
   return releaseOf(context, topic, position, pending, nowMs);
+}
+
+/** `NO_ROW` unless the pending record `id` is a job with a `jobId`. */
+function rowOfPending({ groups }: PlanContext, { source }: DelayedTopic, id: string): number {
+  const name = nameInPendingId(id);
+  return name === undefined ? NO_ROW : delayedRowOf(groups, source, name);
 }
 
 function releaseOf(
@@ -377,14 +388,13 @@ function releaseOf(
 
 /** If the pending record `id` is a job with a `jobId`, adds a header with the time that its row has. */
 function withTimeOfAdding(
-  { groups }: PlanContext,
-  { source }: DelayedTopic,
+  context: PlanContext,
+  topic: DelayedTopic,
   id: string,
   record: RecordInput,
 ): RecordInput {
-  const name = nameInPendingId(id);
-  const row = name === undefined ? NO_ROW : delayedRowOf(groups, source, name);
-  const { rows } = groups.core.context.table;
+  const row = rowOfPending(context, topic, id);
+  const { rows } = context.groups.core.context.table;
   return row === NO_ROW ? record : withAddedAt(record, rows.get(row, field.ADDED_MS));
 }
 

@@ -138,6 +138,21 @@ describe("replace", () => {
       assert.equal((await groupOf(rig)).totals.cancelled, 5);
     }));
 
+  test("does not release a replaced job that has become due during the commit", () =>
+    withRig(async (rig) => {
+      await openQueue(rig);
+      await send(rig, [later("other", { delayMs: 60_000 })]);
+      const append = rig.topics.appendAll.bind(rig.topics);
+      rig.topics.appendAll = (...call) => {
+        rig.clock.advance(1_000);
+        return append(...call);
+      };
+      await send(rig, [version("1", 1_000), version("2")]);
+      await rig.pass(0);
+      assert.equal(await statesOf(rig), "waiting");
+      assert.equal((await groupOf(rig)).totals.cancelled, 1);
+    }));
+
   test("cancels a retrying job, but keeps one next run behind a running one", () =>
     withRig(async (rig) => {
       await send(rig, [version("1")]);

@@ -29,7 +29,7 @@ export function endCancelledJobs(groups: ActiveGroups, delays: Delays, entry: At
   }
 }
 
-/** If the delay store is not open yet, a later round tries again. A job that is released meanwhile keeps its mark. */
+/** If the delay store is not open yet, a later round tries again. A job that becomes due meanwhile ends in `planRelease`. */
 function endDelayed(delays: Delays, entry: Attachments, group: Group, row: number): void {
   const { rows } = group;
   const records = delays.topics.find(group.topic)?.records;
