@@ -179,6 +179,16 @@ test("moved rows, unnamed rows and a lease that outlasts its job have the same b
   assert.deepEqual(state.rows.encode(0), rows.encode(0));
 });
 
+test("the offsets of outcomes have the same bytes", () => {
+  const { rows } = replayed(Buffer.from(RECORD, "hex"));
+  rows.set(2, field.OUTCOME, 70);
+  rows.set(1, field.OUTCOME, 69);
+  const record = recordOf((writer) => writer.outcomes(rows, [2, 1]));
+  assert.equal(Buffer.from(record).toString("hex"), "020e04048c010201");
+  const state = replayed(Buffer.from(RECORD, "hex"), record);
+  for (const row of [1, 2]) assert.deepEqual(state.rows.encode(row), rows.encode(row));
+});
+
 test("the numbers of states, spans and flags stay the same", () => {
   assert.equal(
     ROW_STATES.join(" "),

@@ -18,6 +18,7 @@
  * 11 migrated  the records of version 1 no longer count
  * 12 erased    earlier records have the hash of an erased id, so a rewrite is due
  * 13 unnamed   rows
+ * 14 outcomes  count · (row · offset of its outcome − the offset before it)…
  * rows       count · (distance to the previous word · 32 rows as bits u32)…
  * run        count · (offset − the offset before it)…, for the leased records after `from`
  * held       partition, or −1 · [key]; only if the lane has a negative key and no records
@@ -37,6 +38,7 @@ import {
   FAILURES,
   type Field,
   GROUP_ID,
+  OUTCOME,
   ROW_BYTES,
   ROW_STATES,
   Rows,
@@ -72,6 +74,7 @@ const ITEM = {
   migrated: 11,
   erased: 12,
   unnamed: 13,
+  outcomes: 14,
 } as const;
 const GROUP_FLAGS = ["isPaused", "ownsIds", "isQueue", "isRetired"] as const;
 const FLAG = {
@@ -273,6 +276,18 @@ export class StateWriter {
     this.#words(words);
   }
 
+  outcomes(rows: Rows, finished: readonly number[]): void {
+    const fields = this.#fields;
+    fields.u8(ITEM.outcomes);
+    fields.varint(finished.length);
+    let before = 0;
+    for (const row of finished) {
+      fields.varint(row);
+      fields.varint(rows.get(row, OUTCOME) - before);
+      before = rows.get(row, OUTCOME);
+    }
+  }
+
   finish(): Uint8Array {
     return this.#fields.finishAsView();
   }
@@ -356,6 +371,8 @@ export function replay(state: StoredState, record: Uint8Array, offset: number, s
       replayStates(state.rows, fields);
     } else if (item === ITEM.unnamed) {
       replayWords(state.rows, fields, (row) => state.rows.unname(row));
+    } else if (item === ITEM.outcomes) {
+      replayOutcomes(state.rows, fields);
     } else if (item === ITEM.source) {
       source = replaySource(state, fields);
     } else if (item === ITEM.lane && source !== undefined) {
@@ -472,6 +489,14 @@ function replayStates(rows: Rows, fields: FieldReader): void {
       attempts,
     );
   });
+}
+
+function replayOutcomes(rows: Rows, fields: FieldReader): void {
+  for (let count = fields.varint(), offset = 0; count > 0; count--) {
+    const row = fields.varint();
+    offset += fields.varint();
+    if (rows.stateOf(row) === "finished") rows.set(row, OUTCOME, offset);
+  }
 }
 
 /** A row can be missing for the same reason as a group. */

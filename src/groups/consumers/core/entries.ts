@@ -5,7 +5,7 @@ import { kindsOf, spansOf } from "./spans.ts";
 import { Changes } from "./state.ts";
 import type { Context, Group, Report } from "./state.ts";
 import { ROW_BYTES } from "./table/rows.ts";
-import { MOVED, RESTATED, REWRITTEN, UNNAMED } from "./table/table.ts";
+import { MOVED, POINTED, RESTATED, REWRITTEN, UNNAMED } from "./table/table.ts";
 import { mark } from "./table/transitions.ts";
 
 /** The spans that a rewrite takes from a set at a time. */
@@ -62,6 +62,7 @@ function writeRows({ table }: Context, writer: StateWriter): { row: number; end:
   const restated: number[] = [];
   const moved: number[] = [];
   const unnamed: number[] = [];
+  const pointed: number[] = [];
   table.changed = [];
   for (const row of changed) {
     const how = rows.markOf(row);
@@ -73,6 +74,7 @@ function writeRows({ table }: Context, writer: StateWriter): { row: number; end:
       if ((how & RESTATED) === RESTATED) restated.push(row);
       else if ((how & MOVED) !== 0) moved.push(row);
       if ((how & UNNAMED) !== 0 && rows.stateOf(row) !== "free") unnamed.push(row);
+      if ((how & POINTED) !== 0 && rows.stateOf(row) === "finished") pointed.push(row);
     }
     rows.setMark(row, 0);
   }
@@ -80,6 +82,7 @@ function writeRows({ table }: Context, writer: StateWriter): { row: number; end:
   if (moved.length > 0) writer.states(rows, Int32Array.from(moved).sort(), true);
   if (restated.length === 0) return unplaced;
   writer.states(rows, restated.length === 1 ? restated : Int32Array.from(restated).sort());
+  if (pointed.length > 0) writer.outcomes(rows, pointed);
   for (const row of restated) if (rows.stateOf(row) === "free") rows.releaseAround(row);
   return unplaced;
 }

@@ -12,7 +12,7 @@ import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
 import type { RetryPolicy } from "./values.ts";
 import { fail } from "./table/transitions.ts";
-import { isCancelling } from "./cancel.ts";
+import { isStopped } from "./cancel.ts";
 import type { JobError } from "./table/table.ts";
 
 export interface Verdict {
@@ -56,7 +56,7 @@ export function applyResult(
   const lane = token.source.lanes.get(token.key);
   const lease = lane?.lease;
   const isCurrent = lane !== undefined && lease?.serial === token.serial && lease.to === token.to;
-  if (isCancelling(token.source, offset)) {
+  if (isStopped(token.source, offset)) {
     if (isCurrent) stopCancelled(lane, lease, result);
     return CANCELLED;
   }
@@ -252,7 +252,7 @@ export function expire(lane: Lane, { to, isProbe, grant, abandonedUntilMs }: Lan
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   endLease(lane);
-  if (isCancelling(lane.source, lane.from)) {
+  if (isStopped(lane.source, lane.from)) {
     lane.expiries += 1;
   } else if (lane.from < to && abandonedUntilMs !== undefined) {
     giveBack(lane, { outcome: "release", delayMs: 0 }, DEFAULT_POLICY, undefined);

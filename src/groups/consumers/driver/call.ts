@@ -1,6 +1,6 @@
 import { JOB_CANCELLED, ProglogError } from "#base";
 import type { WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
-import type { Group, Leased, Offered, Poll, Verdict } from "#groups/consumers/core";
+import type { Group, Leased, Offered, Poll, Token, Verdict } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
 import type { OutputTopics } from "./delays/delayed-topic.ts";
 import type { InvalidOutputs } from "./output-validation.ts";
@@ -16,7 +16,7 @@ export interface Call {
   readonly cursors: readonly number[] | undefined;
   readonly invalidOutputs?: InvalidOutputs | undefined;
   /** Absent unless the group stores outcomes. */
-  readonly endings?: ReadonlyMap<WorkResult, Ending> | undefined;
+  readonly endings?: ReadonlyMap<WorkResult, Ending & { readonly token: Token }> | undefined;
   /** The id of the outcomes topic, if the call turns outcomes on. */
   readonly outcomesTopicId?: number | undefined;
   /** Absent if the call has no delayed outputs. */

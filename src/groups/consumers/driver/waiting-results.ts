@@ -8,7 +8,7 @@
  */
 import { NO_ROOM, outcomesTopicOf, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
-import { finish, isCancelling, requeue, rowsFinishedBy, transitions } from "#groups/consumers/core";
+import { finish, isStopped, requeue, rowsFinishedBy, transitions } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
@@ -206,7 +206,7 @@ export class WaitingResults {
         next = results[0]
       ) {
         const { offset, ending, rerunAtMs = 0 } = next;
-        const outputs = isCancelling(lane.source, offset) ? [] : next.outputs;
+        const outputs = isStopped(lane.source, offset) ? [] : next.outputs;
         if (offset < lane.from || isErasedIn(this.#topics, lane.source, offset)) break;
         const error = this.rejection(lane.source, next, entry.room);
         if (error !== undefined) {

@@ -86,10 +86,10 @@ export function indexState(group: Group, row: number, by: Direction): void {
   if (state !== "discarded" && rows.has(row, HAS_LETTER)) {
     indexIn(group.dead.rows, rows.get(row, CONTENT), row, by);
   }
+  indexRevived(group, row, by);
   if (!isHeld(state)) return;
   group.heldCounts[state] += by;
   indexIn(sourceOf(group, row).held, offsetOf(group, row), row, by);
-  indexRevived(group, row, by);
   if (by > 0) joinKey(group, row);
   else leaveKey(group, row);
 }
@@ -118,11 +118,12 @@ function evictionHeapOf(group: Group, row: number): RowHeap | undefined {
   return state === "dead" ? group.deadRows : group.endedRows;
 }
 
-/** Lists a redriven job under its id if a later job has had that id. */
+/** Lists a redriven or replaced job under its id if a later job has had that id. */
 export function indexRevived(group: Group, row: number, by: Direction): void {
   const { rows, revived } = group;
-  if (!rows.has(row, HAS_LETTER) || !rows.has(row, HAS_ID) || rows.has(row, IS_NEWEST)) return;
-  if (!isHeld(rows.stateOf(row))) return;
+  if (rows.has(row, IS_NEWEST) || !rows.has(row, HAS_ID)) return;
+  const isRedriven = rows.has(row, HAS_LETTER) && isHeld(rows.stateOf(row));
+  if (!isRedriven && !rows.has(row, IS_CANCELLING)) return;
   const name = textOfName(rows.nameOf(row));
   const all = revived.get(name) ?? [];
   const at = (): number => firstIndexWhere(all.length, (each) => isNewer(rows, all[each], row));

@@ -97,7 +97,7 @@ export function rowNamed(group: Group, { key, ticket }: JobName): number {
 }
 
 /**
- * The job that holds an id: its newest job if that is unfinished, or else the newest of its redriven ones. `hasEnded`
+ * The job that holds an id: its newest job if that is unfinished, or else the newest of its redriven or replaced ones. `hasEnded`
  * passes over jobs whose end is not in their rows yet.
  */
 export function holderOf(

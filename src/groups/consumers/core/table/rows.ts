@@ -136,6 +136,8 @@ export const IS_SUSPECT: Flag = { at: 113, mask: 2 };
 export const HAS_FAILED: Flag = { at: 113, mask: 4 };
 /** The job ends as cancelled as soon as it is not running. See `../cancel.ts`. */
 export const IS_CANCELLING: Flag = { at: 113, mask: 8 };
+/** With `IS_CANCELLING`: the job was replaced while it ran, so the result of that attempt still counts. */
+export const MAY_FINISH: Flag = { at: 113, mask: 16 };
 
 const PAGE_BITS = 9;
 const PAGE_ROWS = 1 << PAGE_BITS;

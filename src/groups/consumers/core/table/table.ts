@@ -26,12 +26,13 @@ const OWNER_SHARE_OF_FREE = 15;
 
 /**
  * How much of a changed row the next entry stores, as bits: what `Rows.restate` sets except for the time, all that it
- * sets, that the name is gone, or the whole row.
+ * sets, that the name is gone, the offset of its outcome, or the whole row.
  */
-export const MOVED = 0b0001;
-export const RESTATED = 0b0011;
-export const UNNAMED = 0b0100;
-export const REWRITTEN = 0b1111;
+export const MOVED = 0b00001;
+export const RESTATED = 0b00011;
+export const UNNAMED = 0b00100;
+export const POINTED = 0b01000;
+export const REWRITTEN = 0b11111;
 
 /** Why an attempt has failed. `message` is the part of `text` without the class, the causes and the stack. */
 export interface JobError {

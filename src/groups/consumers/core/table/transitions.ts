@@ -22,7 +22,7 @@ import {
 import { homeOf, type JobName, laneOfRow, newestWith, positionOf, rowOfHead } from "./queries.ts";
 import * as field from "./rows.ts";
 import { type Attempts, isHeld, isUnfinished, NO_ROW, type RowState } from "./rows.ts";
-import { type JobError, MOVED, RESTATED, REWRITTEN, UNNAMED, turnKeyOf } from "./table.ts";
+import { type JobError, MOVED, POINTED, RESTATED, REWRITTEN, UNNAMED, turnKeyOf } from "./table.ts";
 import { countForTenant, hasTurns } from "../tenants.ts";
 
 /** The key and the framing of a record in `HELD_TOPIC`. */
@@ -124,7 +124,10 @@ export function append(group: Group, row: number, partition: number, keyHash: nu
 export function fail(lane: Lane, error: JobError): void {
   const { group } = lane.source;
   const row = rowFor(lane);
-  setFlag(group, row, field.HAS_FAILED);
+  const isQueued = group.rows.stateOf(row) === "queued";
+  if (isQueued) indexState(group, row, -1);
+  group.rows.flag(row, field.HAS_FAILED);
+  if (isQueued) indexState(group, row, 1);
   group.context.table.errors.set(row, error);
   group.context.changes.attachedBytes +=
     HELD_RECORD_BYTES + 3 * (error.text.length + error.message.length);
@@ -195,11 +198,17 @@ export function divertEarly(group: Group, row: number, isInOrder: boolean): bool
   return true;
 }
 
-/** The job ends as cancelled as soon as it is not running. */
-export function requestCancel(group: Group, row: number): void {
+/** The job ends as cancelled as soon as it is not running, unless it `mayFinish` and does. */
+export function requestCancel(group: Group, row: number, mayFinish = false): void {
   const { rows, context } = group;
   assert(isUnfinished(rows.stateOf(row)), "a job ends once");
-  setFlag(group, row, field.IS_CANCELLING);
+  if (mayFinish && rows.has(row, field.IS_CANCELLING)) return;
+  // A held job keeps its place among those of its key.
+  const index = isHeld(rows.stateOf(row)) ? indexRevived : indexState;
+  index(group, row, -1);
+  rows.flag(row, field.IS_CANCELLING);
+  rows.flag(row, field.MAY_FINISH, mayFinish);
+  index(group, row, 1);
   context.table.cancelling.add(row);
   mark(group, row, REWRITTEN);
 }
@@ -312,7 +321,8 @@ export function redrive(group: Group, row: number, place: number): void {
  */
 export function end(group: Group, row: number, reached: EndedState, attempts?: Attempts): void {
   const { rows, context } = group;
-  const state = rows.has(row, field.IS_CANCELLING) ? "cancelled" : reached;
+  const hasFinished = reached === "finished" && rows.has(row, field.MAY_FINISH);
+  const state = rows.has(row, field.IS_CANCELLING) && !hasFinished ? "cancelled" : reached;
   const before = rows.stateOf(row);
   const isAllowed =
     isUnfinished(before) || before === "dead" || (before === "deleted" && state === "finished");
@@ -330,13 +340,10 @@ export function end(group: Group, row: number, reached: EndedState, attempts?: A
 }
 
 /** Points a job that has just finished at its outcome, which has its result. */
-export function storeOutcome(group: Group, row: number): Place {
-  const { rows } = group;
+export function storeOutcome(group: Group, row: number, offset: number): void {
   expect(group, row, "finished");
-  // The same entry may reset the group.
-  return placing(group, row, ({ offset }) => {
-    if (rows.stateOf(row) === "finished") rows.set(row, field.OUTCOME, offset);
-  });
+  group.rows.set(row, field.OUTCOME, offset);
+  mark(group, row, POINTED);
 }
 
 /** A reset makes the job run again from its record. */
@@ -513,13 +520,6 @@ function restate(
 }
 
 /** Sets a flag that keeps a queued row from being evicted. */
-function setFlag(group: Group, row: number, flag: field.Flag): void {
-  const isQueued = group.rows.stateOf(row) === "queued";
-  if (isQueued) indexState(group, row, -1);
-  group.rows.flag(row, flag);
-  if (isQueued) indexState(group, row, 1);
-}
-
 function setNewest(group: Group, row: number, isNewest: boolean): void {
   indexRevived(group, row, -1);
   indexName(group, row, -1);

@@ -161,12 +161,12 @@ export class Claim implements JobName {
     return this.#resultOf(job, false);
   }
 
-  /** Cancels the replaced job, unless it is running. Jobs with one id take turns, so the new one then waits for it. */
+  /** Cancels the replaced job. If it is running, it may still finish, and the new job waits for that. */
   #cancel(row: number, tenant: string): void {
     const owner = this.#owner;
     const { rows } = owner;
-    if (row === NO_ROW || !isUnfinished(rows.stateOf(row)) || isRunning(owner, row)) return;
-    transitions.requestCancel(owner, row);
+    if (row === NO_ROW || !isUnfinished(rows.stateOf(row))) return;
+    transitions.requestCancel(owner, row, isRunning(owner, row));
     if (rows.stateOf(row) !== "delayed") return;
     // The pending record is not read, so the job gets an outcome of its own only if its successor can describe it.
     const { jobId: id = "", record = { value: null } } = this.#change;

@@ -70,17 +70,22 @@ export function deadLetterOf(
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
 }
 
+/** The headers of each topic and its partitions, because a queue with outcomes needs them for every job. */
+const sharedHeaders = new WeakMap<object, { topic: RecordHeader[]; partitions: RecordHeader[] }>();
+
 export function originHeaders(
-  { topic, topicId }: Pick<Group, "topic" | "topicId">,
+  from: Pick<Group, "topic" | "topicId">,
   position?: Omit<RecordPosition, "topicId">,
 ): RecordHeader[] {
-  const headers = [header(HEADER.topic, topic), header(HEADER.topicEpoch, topicId)];
-  if (position === undefined) return headers;
-  headers.push(
-    header(HEADER.partition, position.partition),
-    header(HEADER.offset, position.offset),
-  );
-  return headers;
+  let shared = sharedHeaders.get(from);
+  if (shared === undefined) {
+    const topic = [header(HEADER.topic, from.topic), header(HEADER.topicEpoch, from.topicId)];
+    sharedHeaders.set(from, (shared = { topic, partitions: [] }));
+  }
+  if (position === undefined) return [...shared.topic];
+  const { partition, offset } = position;
+  shared.partitions[partition] ??= header(HEADER.partition, partition);
+  return [...shared.topic, shared.partitions[partition], header(HEADER.offset, offset)];
 }
 
 export interface LetterOrigin extends RecordPosition {

@@ -167,6 +167,36 @@ describe("replace", () => {
       assert.equal(await statesOf(rig), "cancelled finished cancelled active");
     }));
 
+  for (const outcome of ["fail", "release", "expire"] as const) {
+    test(`a job that was replaced while it ran gets no attempt after "${outcome}"`, () =>
+      withRig(async (rig) => {
+        await send(rig, [version("1")]);
+        const lease = await rig.leaseOne({ settings: { leaseMs: 1_000 } });
+        await send(rig, [version("2")]);
+        await rig.failOver();
+        assert.deepEqual(await rig.report(resultOf(lease, "extend")), []);
+        if (outcome === "expire") await rig.pass(1_000);
+        else await rig.report(resultOf(lease, outcome, { delayMs: 0 }));
+        assert.deepEqual(valuesOf(await rig.lease()), ["2"]);
+        assert.equal(await statesOf(rig), "cancelled active");
+      }));
+  }
+
+  test("a running job has its id again once its replacement is cancelled", () =>
+    withRig(async (rig) => {
+      await send(rig, [version("1")]);
+      const lease = await rig.leaseOne();
+      await send(rig, [version("2")]);
+      assert.ok(await cancelId(rig, "job"));
+      await rig.failOver();
+      assert.equal(await statesOfIds(rig, "job"), "active");
+      assert.ok((await addJob(rig, "job")).duplicate);
+      assert.ok(await cancelId(rig, "job"));
+      await send(rig, [version("3")]);
+      assert.equal(await reasonFor(rig, lease, "done"), JOB_CANCELLED);
+      assert.equal(await statesOf(rig), "cancelled cancelled waiting");
+    }));
+
   test("a retry of the call does not replace a later version", () =>
     withRig(async (rig) => {
       const first = { ...version("1"), callToken: "first" };

@@ -64,6 +64,9 @@ export class Outcomes {
   /** The number of each group's bulk cancellations that are in progress. Their summary waits for them. */
   readonly #bulks = new Map<Group, number>();
 
+  /** Where each group's next outcome goes in the entry that is being built. */
+  readonly #targets = new Map<Group, { readonly log: PartitionReader; next: number }>();
+
   constructor(context: Context, topics: Topics) {
     this.#context = context;
     this.#topics = topics;
@@ -91,26 +94,23 @@ export class Outcomes {
     }
     const startedAt = rows.get(row, field.STARTED_MS);
     const isPlaced = offset >= 0;
-    const outcome = {
-      state,
-      id: job.id || undefined,
-      tenant: job.tenant || undefined,
-      partition: isPlaced ? partition : undefined,
-      offset: isPlaced ? offset : undefined,
-      timestampMs: isPlaced ? job.timestampMs : undefined,
-      addedAt: rows.has(row, field.HAS_ID) ? rows.get(row, field.ADDED_MS) : job.timestampMs,
-      startedAt: startedAt || undefined,
-      endedAt: group.context.wallMs,
-      attempts: rows.get(row, field.FAILURES) || undefined,
-      errorMessage: errorMessage || undefined,
-    };
-    const text = JSON.stringify(outcome);
-    const value = result === undefined ? text : `${text.slice(0, -1)},"result":${result}}`;
+    const addedAt = rows.has(row, field.HAS_ID) ? rows.get(row, field.ADDED_MS) : job.timestampMs;
+    const attempts = rows.get(row, field.FAILURES);
+    // This is a `StoredOutcome`. `JSON.stringify` is much slower with timestamps.
+    let value = `{"state":"${state}","addedAt":${addedAt},"endedAt":${group.context.wallMs}`;
+    if (job.id !== "") value += `,"id":${JSON.stringify(job.id)}`;
+    if (job.tenant !== "") value += `,"tenant":${JSON.stringify(job.tenant)}`;
+    if (isPlaced) {
+      value += `,"partition":${partition},"offset":${offset},"timestampMs":${job.timestampMs}`;
+    }
+    if (startedAt > 0) value += `,"startedAt":${startedAt}`;
+    if (attempts > 0) value += `,"attempts":${attempts}`;
+    if (errorMessage) value += `,"errorMessage":${JSON.stringify(errorMessage)}`;
+    value += result === undefined ? "}" : `,"result":${result}}`;
     const headers = originHeaders(group, isPlaced ? { partition, offset } : undefined);
     if (job.keyDigest !== undefined) headers.push(job.keyDigest);
-    const hasResult = result !== undefined && this.#topicOf(group) !== undefined;
-    const onPlaced = hasResult ? transitions.storeOutcome(group, row) : undefined;
-    this.#append(entry, group, { key: job.key, value: Buffer.from(value), headers }, onPlaced);
+    const at = this.#append(entry, group, { key: job.key, value: Buffer.from(value), headers });
+    if (result !== undefined && at >= 0) transitions.storeOutcome(group, row, at);
   }
 
   /** Gives an unfinished job an outcome of its own if it is cancelled. The returned function withdraws that. */
@@ -168,31 +168,30 @@ export class Outcomes {
       this.#append(entry, group, summaryOf(group, "cancelled", group.totals.unreported));
       group.totals.unreported = 0;
     }
+    if (this.#targets.size > 0) this.#targets.clear();
   }
 
   #hasSummary(group: Group): boolean {
     return group.totals.unreported > 0 && !this.#bulks.has(group);
   }
 
-  /** Appends nothing if the topic was deleted. */
-  #append(
-    entry: Attachments,
-    group: Group,
-    record: RecordInput,
-    onPlaced?: transitions.Place,
-  ): void {
-    const topic = this.#topicOf(group);
-    if (topic !== undefined) entry.add([{ topic, partition: 0, record, onPlaced }]);
+  /** Returns the record's offset, or -1 if the topic was deleted. Only the leader writes to it, one entry at a time. */
+  #append(entry: Attachments, group: Group, record: RecordInput): number {
+    let target = this.#targets.get(group);
+    if (target?.log.topicId !== group.outcomesTopicId) {
+      const log = outcomesOf(this.#topics, group);
+      if (log === undefined) return -1;
+      this.#targets.set(group, (target = { log, next: log.highWatermark }));
+    }
+    entry.add([{ topic: target.log.topic, partition: 0, record }]);
+    return target.next++;
   }
 
   /** Whether the entry may append to the group's topic. A deletion that is in flight can still fail. */
   #isOpen(entry: Attachments, group: Group): boolean {
-    const topic = this.#topicOf(group);
+    const topic =
+      group.outcomesTopicId === 0 ? undefined : this.#topics.withId(group.outcomesTopicId)?.name;
     return topic === undefined || entry.isOpen(topic);
-  }
-
-  #topicOf({ outcomesTopicId }: Group): string | undefined {
-    return outcomesTopicId === 0 ? undefined : this.#topics.withId(outcomesTopicId)?.name;
   }
 }
 

@@ -2,17 +2,17 @@
 import { ProglogError } from "#base";
 import type { WorkResult } from "#base";
 import { readToken } from "#groups/consumers/core";
-import type { Found, Group } from "#groups/consumers/core";
+import type { Found, Group, Token } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
-import { attempt } from "../call.ts";
+import { attempt, type Call } from "../call.ts";
 import * as baseLimits from "../../../../base/limits.ts";
 import { type Ending, identityOf } from "./outcomes.ts";
 
 export interface PreparedResults {
   readonly results: readonly WorkResult[];
   /** For each `done` result. */
-  readonly endings: ReadonlyMap<WorkResult, Ending>;
+  readonly endings: NonNullable<Call["endings"]>;
 }
 
 /** Reads the records of the finished jobs, because a round cannot wait for that. A bad result kills its job. */
@@ -22,7 +22,7 @@ export async function prepareResults(
   given: readonly WorkResult[],
 ): Promise<PreparedResults> {
   const results = given.map(checked);
-  const endings = new Map<WorkResult, Ending>();
+  const endings = new Map<WorkResult, Ending & { readonly token: Token }>();
   for (const each of results) {
     const { offset, outcome, result } = each;
     const token = outcome === "done" ? readToken(group, each.lease) : undefined;
@@ -34,7 +34,11 @@ export async function prepareResults(
     // The worker repeats the call, and its result is not lost.
     const error = "error" in found ? found.error : found;
     if (error instanceof ProglogError && error.retryable) throw error;
-    endings.set(each, { job: "record" in found ? identityOf(found.record) : undefined, result });
+    endings.set(each, {
+      job: "record" in found ? identityOf(found.record) : undefined,
+      result,
+      token,
+    });
   }
   return { results, endings };
 }
