@@ -302,7 +302,7 @@ export function doom(lane: Lane, reason: string): void {
   const { context } = lane.source.group;
   endLease(lane);
   lane.endedSerial = context.serial - 1;
-  lane.isDoomed = !isCancelling(lane.source, lane.from);
+  lane.isDoomed = !isStopped(lane.source, lane.from);
   if (lane.isDoomed) fail(lane, errorOf(reason));
   context.changes.lane(lane);
   requeue(lane);

@@ -5,7 +5,9 @@
 import { encodeReceipt, ProglogError } from "#base";
 import type { ScheduleChange, ScheduleResult, TopicState } from "#base";
 import {
+  checkRoomToCancel,
   field,
+  homeOf,
   hasRoomForRows,
   isRunning,
   isUnfinished,
@@ -142,6 +144,9 @@ export class Claim implements JobName {
       count === 1 &&
       (this.#replaced !== undefined || (ending.size > 0 && ending.has(newestWith(owner, key))));
     if (!replaces && !hasRoomForRows(owner, count)) throw tableFull(owner, "a new jobId");
+    const old = this.#replaced === undefined ? NO_ROW : rowNamed(owner, this.#replaced);
+    if (old !== NO_ROW && positionOf(owner, old) >= 0)
+      checkRoomToCancel(homeOf(owner, old), positionOf(owner, old));
     counts.set(owner.topicId, count);
     const job = { key, ticket, atMs, wasDelayed: stored.index !== undefined };
     added.set(this.#draftKey, job);

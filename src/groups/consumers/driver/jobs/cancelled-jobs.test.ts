@@ -197,6 +197,16 @@ describe("replace", () => {
       assert.equal(await statesOf(rig), "cancelled cancelled waiting");
     }));
 
+  test("is rejected, and changes nothing, if the span of the replaced job does not fit", () =>
+    withRig(async (rig) => {
+      await openQueue(rig);
+      await send(rig, [version("1")]);
+      const { spans } = (await groupOf(rig)).context;
+      spans.add("", spans.max);
+      await assert.rejects(send(rig, [version("2")]), { code: "RESOURCE_EXHAUSTED" });
+      assert.equal(await statesOf(rig), "waiting");
+    }));
+
   test("a retry of the call does not replace a later version", () =>
     withRig(async (rig) => {
       const first = { ...version("1"), callToken: "first" };
