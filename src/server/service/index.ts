@@ -62,14 +62,8 @@ export type {
 } from "./consumer-control.ts";
 export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, rejectionOf } from "./failures.ts";
-export {
-  type LeaderSession,
-  LeaderState,
-  type Recovery,
-  type ScannedLog,
-  scanTopic,
-  StateGrowth,
-} from "./leader-state.ts";
+export { type LeaderSession, LeaderState, type Recovery, StateGrowth } from "./leader-state.ts";
+export { scanTopic } from "./scan-topic.ts";
 export { Linked, LinkedRoundRobin } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
 export {

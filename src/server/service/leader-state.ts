@@ -3,10 +3,10 @@
  * consumer groups are stored this way. Each new leader loads the state from that topic. The leader also reloads it
  * after a failure, because the in-memory state may then contain changes that were never committed.
  */
-import { batchEndOffset, detach, onAbort, ProglogError, sleep, withFetches } from "#base";
+import { detach, onAbort, ProglogError, sleep } from "#base";
 import type { Clock } from "#base";
 import * as limits from "./limits.ts";
-import type { PartitionReader, Topics } from "./topics.ts";
+import type { Topics } from "./topics.ts";
 
 /**
  * A session begins when the leader starts to load the state, and ends on a failure or when leadership is lost. One Raft
@@ -208,32 +208,4 @@ export class StateGrowth {
     this.#bytes = this.#changes = 0;
     this.#sinceMs = this.#clock.monotonic();
   }
-}
-
-export type ScannedLog = Pick<PartitionReader, "lowestOffset" | "highWatermark" | "read">;
-
-/**
- * Reads an internal topic from the offset `from` to the high watermark, and calls `onBatch` for each batch. A batch can
- * begin before the requested offset, so `onBatch` must ignore records below the offset in its second argument. Resolves
- * with the offset at which a later scan should resume.
- */
-export async function scanTopic(
-  log: ScannedLog,
-  signal: AbortSignal,
-  nextTurn: () => Promise<void>,
-  onBatch: (batch: Uint8Array, from: number) => void,
-  from = 0,
-): Promise<number> {
-  let next = Math.max(from, log.lowestOffset);
-  const read = (): Promise<readonly Uint8Array[]> => log.read(next, limits.stateReadBytes, signal);
-  while (next < log.highWatermark) {
-    for (const batch of await withFetches(read, "", signal)) {
-      onBatch(batch, next);
-      next = batchEndOffset(batch);
-    }
-    // Yield explicitly, because reading cached records does not yield to the event loop.
-    await nextTurn();
-    signal.throwIfAborted();
-  }
-  return next;
 }

@@ -109,6 +109,9 @@ export const kafkaStartEpochsMs = 2_000;
 export const kafkaEpochEndsMs = 500;
 /** The read size for loading the stored state of groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
+/** The concurrent reads of a state that is spread over many segments, and the fewest offsets that are worth one. */
+export const stateSlicesMax = 16;
+export const stateSliceOffsetsMin = 8;
 /**
  * The leader persists consumer group state as a series of change records. It replaces them with a full snapshot once
  * their number exceeds `stateChangesMin + stateBytes / stateBytesPerChange`. `stateBytesPerChange` is roughly the size

@@ -52,6 +52,8 @@ export interface Group {
   readonly restarted: Set<number>;
   /** In the order of the calls. */
   readonly redrives: Redrive[];
+  /** The dead letters below this offset were deleted. */
+  lowestLetter: number;
 }
 
 interface Redrive {
@@ -92,6 +94,7 @@ export class History {
       restarted: new Set(),
       interrupted: new Set(),
       redrives: [],
+      lowestLetter: 0,
     }));
   }
 
@@ -307,6 +310,7 @@ export class History {
       await operator.ask("EraseRecords", { log, partition, from: offset });
     } else if (kind === "delete") {
       await operator.ask("DeleteBefore", { log, partition, offset });
+      if (isLetters) group.lowestLetter = offset;
     } else {
       while (group.leases.length > 0) await this.#report(server, group);
       await operator.ask("ResetGroup", { group: group.name, partition, to: offset });

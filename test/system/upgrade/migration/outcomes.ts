@@ -46,7 +46,17 @@ export async function viewOf(server: Server, history: History, group: Group): Pr
     const { state, partition, offset, attempts, error, letterOffset } = info as Report;
     const atMs = info.nextAttemptAt?.getTime() ?? 0;
     const dueAtMs = atMs > Date.now() + 60_000 ? atMs : undefined;
-    const report = { state, partition, offset, attempts, error, letterOffset, dueAtMs };
+    // The release forgets the attempts of these jobs. `drain` compares the attempt of each run.
+    const isOver = state === "finished" || state === "cancelled";
+    const report = {
+      state,
+      partition,
+      offset,
+      attempts: isOver ? undefined : attempts,
+      error,
+      letterOffset,
+      dueAtMs,
+    };
     return [name, JSON.parse(JSON.stringify(report)) as Report];
   });
   const jobs = new Map(await Promise.all(lookups));
@@ -75,10 +85,22 @@ export function differences(
       if (hasNoRow && after.state === "unknown") continue;
       // An id means the job that holds it. The release can miss a redriven one, and find a newer job that has ended.
       const position = `position ${after.partition}:${after.offset}`;
-      const isHeld = (lookup: string): boolean =>
-        ["waiting", "active", "retrying"].includes(old[0]?.jobs.get(lookup)?.state ?? "");
+      const isHeld = (lookup: string, by = old[0]): boolean =>
+        ["waiting", "active", "retrying"].includes(by?.jobs.get(lookup)?.state ?? "");
       if (name.startsWith("id ") && !isHeld(name) && isHeld(position)) {
         compare(name, view.jobs.get(position), after);
+        continue;
+      }
+      // Only the first group holds ids now, so a job that only another group has yet to run gives way to the newest.
+      const newest = history.jobs.findLast(({ jobId }) => name === `id ${jobId}`);
+      const isOtherJob = before.partition !== after.partition || before.offset !== after.offset;
+      if (
+        newest !== undefined &&
+        isOtherJob &&
+        !isHeld(name) &&
+        old.some((by) => isHeld(name, by))
+      ) {
+        compare(name, view.jobs.get(`receipt ${newest.number}`), after);
         continue;
       }
       // An erased job loses its row.
@@ -108,12 +130,22 @@ export function differences(
     const doubtful = [...history.erased.values()].filter(
       (number) => group.restarted.has(number) || group.interrupted.has(number),
     );
-    const { active, dead } = view.counts;
+    const { active = 0, dead } = view.counts;
+    const moreActive = active - (counts["active"] ?? 0);
     const isExplained =
-      distance <= doubtful.length && active === counts["active"] && dead === counts["dead"];
+      distance <= doubtful.length &&
+      [0, uncountedLeases(history, group)].includes(moreActive) &&
+      dead === counts["dead"];
     if (!isExplained) compare("counts", expected, view.counts);
   }
   return found;
+}
+
+/** With the order `partition`, the release does not count a running job whose letter was deleted. */
+function uncountedLeases({ topic }: History, { order, leases, lowestLetter }: Group): number {
+  const isUncounted = (lease: Group["leases"][number]): boolean =>
+    "topic" in lease && lease.topic !== topic && (lease.records[0]?.offset ?? 0) < lowestLetter;
+  return order === "partition" ? leases.filter(isUncounted).length : 0;
 }
 
 /** Whether another job of this job's lane has run from its dead letter. */

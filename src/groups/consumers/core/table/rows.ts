@@ -129,6 +129,8 @@ export const WAS_DELAYED: Flag = { at: 1, mask: 16 };
 export const IS_APPENDED: Flag = { at: 1, mask: 32 };
 /** The job runs in the turns of its tenant. See `../turns.ts`. */
 export const IS_DIVERTED: Flag = { at: 1, mask: 64 };
+/** The job has ended at an unknown time before `TIME_MS`. */
+export const IS_UNDATED: Flag = { at: 1, mask: 128 };
 export const HAS_LETTER: Flag = { at: 113, mask: 1 };
 /** See `../probes.ts`. */
 export const IS_SUSPECT: Flag = { at: 113, mask: 2 };
@@ -205,6 +207,7 @@ export class Rows {
       return;
     }
     if (state !== "discarded") page.bytes.fill(0, start + ATTEMPTS_AT, start + ROW_BYTES);
+    if (state !== this.stateOf(row)) this.flag(row, IS_UNDATED, false);
     this.setState(row, state);
     this.set(row, GROUP_ID, groupId);
     this.set(row, TIME_MS, timeMs);
@@ -261,6 +264,11 @@ export class Rows {
     const { bytes } = this.#page(row);
     const byte = bytes[startOf(row) + at] as number;
     bytes[startOf(row) + at] = isSet ? byte | mask : byte & ~mask;
+  }
+
+  /** When an ended job has ended, or 0 if that is unknown. */
+  endedMsOf(row: number): number {
+    return this.has(row, IS_UNDATED) ? 0 : this.get(row, TIME_MS);
   }
 
   /** A view, which is valid until the row is freed. */

@@ -339,6 +339,14 @@ export function end(group: Group, row: number, reached: EndedState, attempts?: A
   else restate(group, row, state, context.wallMs, attempts);
 }
 
+/** Like `end`, for a job that has ended at an unknown time. Its row is kept as long as if it had ended now. */
+export function endUndated(group: Group, row: number, state: EndedState): void {
+  end(group, row, state);
+  if (group.rows.stateOf(row) === "free") return;
+  group.rows.flag(row, field.IS_UNDATED);
+  mark(group, row, REWRITTEN);
+}
+
 /** Points a job that has just finished at its outcome, which has its result. */
 export function storeOutcome(group: Group, row: number, offset: number): void {
   expect(group, row, "finished");

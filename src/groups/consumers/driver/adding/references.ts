@@ -173,7 +173,7 @@ function byName(groups: ActiveGroups, topicId: number, name: JobName): Resolved 
     return { kind: "position", partition, offset, keyHash, receipt: encodeReceipt(entry) };
   }
   if (rows.stateOf(row) !== "delayed") {
-    return { kind: "cancelled", endedAtMs: rows.get(row, field.TIME_MS) };
+    return { kind: "cancelled", endedAtMs: rows.endedMsOf(row) };
   }
   const mayHaveChanged = (): boolean =>
     !groups.hasTopic(owner) || byName(groups, topicId, name)?.kind !== "pending";

@@ -198,7 +198,7 @@ export class JobView {
     const group = this.#group as Group;
     const { rows } = group;
     const startedAtMs = rows.get(row, field.STARTED_MS);
-    // The row has only the time at which a Kafka commit or a migration showed that the job had finished.
+    // The row has only the time at which a Kafka commit showed that the job had finished.
     if (found === FINISHED && startedAtMs === 0) return found;
     const offset = found === FINISHED ? rows.get(row, field.OUTCOME) : -1;
     const isShown = offset >= 0 && this.#caller.mayReadOutcomes?.() !== false;
@@ -206,7 +206,7 @@ export class JobView {
     return {
       ...found,
       startedAtMs,
-      endedAtMs: rows.get(row, field.TIME_MS),
+      endedAtMs: rows.endedMsOf(row),
       attempts: rows.get(row, field.FAILURES),
       outcome: log && { log, offset },
     };

@@ -11,7 +11,7 @@ import {
 import type { RecordInput } from "#base";
 import type { PartitionReader, Topics } from "#server/service";
 import { keyOf } from "../delays/stored.ts";
-import { addJob, CALLER, die, holderOf, statesOf } from "../testing/jobs.ts";
+import { addJob, CALLER, cancelId, die, holderOf, reportOf, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import { type OldGroups, replayOld } from "./old-state.ts";
@@ -223,6 +223,66 @@ test("a redriven job does not wait for the retry of the next record with its key
     assert.deepEqual(await runAll(rig, 2), ["redriven", "retrying"]);
   }));
 
+const LEASE_MS = 60_000;
+const FLAG = { front: 1, lease: 8, grant: 32, run: 64 };
+
+/** A lane whose `count` consecutive records, from offset 0, are in one lease with the serial 1. */
+function oldLeasedLane(key: number, count: number): number[] {
+  const flags = FLAG.front | FLAG.lease | FLAG.grant | (count > 1 ? FLAG.run : 0);
+  const lease = [...varints(1, 0, count), 0, 0, 0, 0, ...varints(LEASE_MS), 0];
+  const run = count > 1 ? varints(count - 1, ...new Array<number>(count - 1).fill(1)) : [];
+  return [4, ...varints(key), flags, ...varints(0, count, count, 1), ...lease, ...run];
+}
+
+/** Stores a lease on the letters of `count` jobs with one key. The job "next" has that key too. */
+async function storeLeasedLetters(rig: Rig, count: number): Promise<void> {
+  const key = Buffer.from("k");
+  for (let at = 0; at < count; at++) {
+    await rig.produce([{ key, value: Buffer.from(`${at}`) }]);
+    await die(rig);
+  }
+  await rig.produce([{ key, value: Buffer.from("next") }]);
+  const lanes = oldLeasedLane(hashBytes(key, 0, key.length), count);
+  await storeOldGroup(rig, {
+    cursor: count,
+    letters: { cursor: count, redriveTo: count, lanes, end: count },
+  });
+}
+
+/** Migrates, and changes the leader again, so that the state has also been stored and read. */
+async function migrate(rig: Rig): Promise<void> {
+  await rig.failOver();
+  await rig.work();
+  await rig.failOver();
+}
+
+async function activeIn(rig: Rig): Promise<number> {
+  return (await (await rig.consumers.jobs()).counts(KEY, CALLER)).active;
+}
+
+for (const how of ["deleted", "erased"] as const) {
+  test(`a running job whose letter was ${how} keeps its lease and its key`, () =>
+    withRig(async (rig) => {
+      await storeLeasedLetters(rig, 1);
+      const at = { topic: DEAD_TOPIC, partition: 0 };
+      if (how === "deleted") await rig.replica.retention.removeBefore(at, 1);
+      else await rig.replica.eraser.eraseRecords(at, { from: 0, to: 1 });
+      await migrate(rig);
+      assert.deepEqual([await activeIn(rig), await rig.lease()], [1, []]);
+      await rig.pass(LEASE_MS);
+      assert.deepEqual([await runAll(rig, 1), await activeIn(rig)], [["next"], 0]);
+    }));
+}
+
+test("all letters of a run stay leased, and run again in order once the lease has expired", () =>
+  withRig(async (rig) => {
+    await storeLeasedLetters(rig, 3);
+    await migrate(rig);
+    assert.deepEqual([await activeIn(rig), await rig.lease()], [3, []]);
+    await rig.pass(LEASE_MS);
+    assert.deepEqual(await runAll(rig, 4), ["0", "1", "2", "next"]);
+  }));
+
 /** Of 40 dead letters, the first four were redriven. Letter 0 has finished, and 1 is in a lane. */
 async function storeOldLetters(rig: Rig): Promise<void> {
   await rig.produce(Array.from({ length: 40 }, (_, at) => ({ value: Buffer.from(`${at}`) })));
@@ -273,10 +333,14 @@ function storeOldRow(rig: Rig, id: string, stage: number, offset: number): Promi
   value.set([stage, 1]);
   value.writeUIntLE(offset, 4, 6);
   value.writeUIntLE(7, 10, 6);
+  const { cluster, term, index } = rig.topics.committedEntry();
+  value.writeUIntLE(index, 28, 6);
+  value.writeUIntLE(term, 34, 6);
+  value.write(cluster, 56, 16, "latin1");
   return append(rig, delayedTopicOf(idOf(rig, KEY.topic)), 2, { key: keyOf(id), value });
 }
 
-test("id rows are read concurrently and once, and the last row of an id counts", () =>
+test("id rows are read concurrently, and the last row of an id counts", () =>
   withRig(async (rig) => {
     const topic = await createDelayStore(rig);
     const offsets = Array.from({ length: 32 }, (_, at) => at);
@@ -289,12 +353,27 @@ test("id rows are read concurrently and once, and the last row of an id counts",
       return log.read(offset, 1);
     });
     await rig.work();
-    assert.deepEqual(reads.slice(0, 4), [0, 8, 16, 24]);
-    assert.deepEqual(
-      reads.sort((one, other) => one - other),
-      offsets,
-    );
+    assert.deepEqual(reads.slice(0, 5), [0, 1, 9, 17, 25]);
     assert.deepEqual([await holderOf(rig, "id-11"), await holderOf(rig, "id-12")], [31, 12]);
+  }));
+
+test("a job that was cancelled before the migration has no end time", () =>
+  withRig(async (rig) => {
+    await createDelayStore(rig);
+    await addJob(rig, "delayed", { delayMs: HOUR_MS });
+    await rig.produce(["appended", "later"]);
+    await storeOldGroup(rig, { lanes: [7, 0, ...varints(1, 0, 1)] });
+    await storeOldRow(rig, "appended", 1, 0);
+    await storeOldRow(rig, "later", 1, 1);
+    await storeOldRow(rig, "delayed", 2, 0);
+    await migrate(rig);
+    await cancelId(rig, "later");
+    const reports = [];
+    for (const jobId of ["appended", "delayed", "later"]) {
+      const { state, endedAtMs = 0 } = await reportOf(rig, { jobId });
+      reports.push(`${state} ${endedAtMs > 0}`);
+    }
+    assert.deepEqual(reports, ["cancelled false", "cancelled false", "cancelled true"]);
   }));
 
 test("damaged id rows free their ids, and their jobs still run", () =>

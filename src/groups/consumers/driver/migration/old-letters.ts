@@ -95,6 +95,7 @@ export class LetterConversion {
         addSpan(group.dead, "settled", range);
       }
       await this.#readAll(log, signal);
+      this.#keepLeasesOfMissing(log);
     }
     for (const source of group.partitions) {
       const isComplete = (this.#lastLetters.get(source.partition) ?? -1) >= this.#completeFrom;
@@ -209,15 +210,40 @@ export class LetterConversion {
       this.#passed.set(row, offset);
     } else if (standing !== "redriven") {
       this.#end(row, standing);
-    } else if (lane?.hasHead === true && lane.from === offset && lane.from < lane.leasedTo) {
-      this.#redriven.push({ letter: offset, turn: -1, lane });
-      // Unlike the rows of other letters, this one must not be evicted before `#revive`.
-      transitions.redrive(group, row, 0);
+    } else if (lane !== undefined && hasStarted(lane, offset)) {
+      this.#keepStarted(row, offset, lane);
     } else {
       addSpan(group.dead, "wanted", rangeOf(offset));
       const turn = this.#old.marks.findLastIndex(({ letters }) => includes(letters, offset));
       if (this.#redriven.length < group.context.table.rowsMax) {
         this.#redriven.push({ letter: offset, turn, lane: undefined });
+      }
+    }
+  }
+
+  #keepStarted(row: number, letter: number, lane: OldLane): void {
+    this.#redriven.push({ letter, turn: -1, lane });
+    // Unlike the rows of other letters, this one must not be evicted before `#revive`.
+    transitions.redrive(this.#group, row, 0);
+  }
+
+  /**
+   * A handler may still be running a job whose letter was deleted or erased, so its lease must hold its key. Only the
+   * letter named the job's partition. This assumes the one in which that key has unfinished records, or else the first.
+   */
+  #keepLeasesOfMissing(log: PartitionReader): void {
+    const group = this.#group;
+    for (const lane of this.#dead?.lanes.values() ?? []) {
+      const keyHash = group.order === "key" && lane.key >= 0 ? lane.key : NO_KEY;
+      for (const offset of [lane.from, ...(lane.leasedLater ?? [])]) {
+        const isMissing = offset < log.lowestOffset || log.isErased(offset);
+        if (!isMissing || offset >= (lane.lease?.to ?? 0)) continue;
+        const home = group.partitions.find(({ lanes }) => lane.key >= 0 && lanes.has(lane.key));
+        const partition = home?.partition ?? 0;
+        const row = transitions.adopt(group, { partition, position: -1, keyHash });
+        const entry = this.#deps.topics.committedEntry();
+        transitions.bury(group, row, keyHash, 0)({ offset, timestampMs: 0, entry });
+        this.#keepStarted(row, offset, lane);
       }
     }
   }
@@ -255,7 +281,7 @@ export class LetterConversion {
     if (standing === "dead" || standing === "unknown") return;
     if (standing === "finished") removeSpan(source, "forgotten", position);
     if (standing === "cancelled") addSpan(source, "cancelled", position);
-    transitions.end(group, row, standing);
+    transitions.endUndated(group, row, standing);
   }
 
   /** Gives the redriven jobs the places of their redrives. Those that do not fit stay wanted. */
@@ -268,15 +294,8 @@ export class LetterConversion {
       const row = group.dead.rows.get(letter);
       if (row === undefined) continue;
       if (lane !== undefined) {
-        const lease =
-          lane.lease && lane.lease.to > letter ? { ...lane.lease, to: letter + 1 } : undefined;
         const opened = openFor(group, row);
-        const value = {
-          ...lane,
-          leasedTo: letter + 1,
-          suspectTo: Math.min(lane.suspectTo, letter + 1),
-          lease,
-        };
+        const value = attemptOf(lane, letter);
         restoreAttempt(opened, value);
         convertHead(opened, value);
       } else if (hasRoomForRows(group, 1)) {
@@ -288,4 +307,22 @@ export class LetterConversion {
       }
     }
   }
+}
+
+/** Whether the letter is the lane's first one and has been leased, or is a later one in its current lease. */
+function hasStarted({ hasHead, from, leasedTo, lease }: OldLane, letter: number): boolean {
+  return letter < (lease?.to ?? 0) || (hasHead && from === letter && from < leasedTo);
+}
+
+/**
+ * The part of a lane that belongs to one of its letters. Each letter of a run gets a lease of its own. The worker cannot
+ * renew those with the run's token, so they hold their keys and ids until they expire, and the jobs then run again.
+ */
+function attemptOf(lane: OldLane, letter: number): OldLane {
+  const to = letter + 1;
+  const lease =
+    lane.lease && lane.lease.to > letter ? { ...lane.lease, from: letter, to } : undefined;
+  const own = { ...lane, leasedTo: to, suspectTo: Math.min(lane.suspectTo, to), lease };
+  if (letter === lane.from) return own;
+  return { ...own, failures: 0, expiries: 0, expiredProbes: 0, isDoomed: false, error: "" };
 }

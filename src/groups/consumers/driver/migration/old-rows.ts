@@ -31,7 +31,6 @@ import type { PartitionReader } from "#server/service";
 import { ticketOfPosition } from "../adding/tickets.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { lowestOffsetsOf } from "../start.ts";
-import { readAhead } from "./read-ahead.ts";
 import { UnreadableRecords } from "./unreadable.ts";
 
 const JOB_ROWS_PARTITION = 2;
@@ -67,7 +66,6 @@ export async function convertRows(
     { topic: source.name, topicId: source.id, owner: creator },
     lowestOffsetsOf(topics, source),
   );
-  const ahead = readAhead(log, signal);
   const cursor = new RecordCursor();
   const unreadable = new UnreadableRecords(deps.observer, log);
   /** The ends of the ranges that could not be read, by their starts. */
@@ -87,7 +85,7 @@ export async function convertRows(
     };
     while (next < log.highWatermark) {
       try {
-        next = await scanTopic(ahead, signal, () => nextTurn(deps), onBatch, next);
+        next = await scanTopic(log, signal, () => nextTurn(deps), onBatch, next);
       } catch (caught) {
         const to = gaps.get(next) ?? unreadable.skip(caught, next);
         gaps.set(next, to);
@@ -164,7 +162,7 @@ function convertRow(owner: Group, storedKey: Buffer, value: Buffer): void {
       ? transitions.append(owner, row, partition, value.readDoubleLE(40))
       : transitions.delay(owner, row, partition, atMs);
   place(placement);
-  if (stage === 2) transitions.end(owner, row, "cancelled");
+  if (stage === 2) transitions.endUndated(owner, row, "cancelled");
 }
 
 /** Ends the rows whose jobs the group has passed without a dead letter, or forgets them if their outcome is unknown. */
@@ -176,10 +174,10 @@ export function endPassedJobs(group: Group): void {
       const offset = rows.get(row, field.OFFSET);
       const lane = source.lanes.get(rows.get(row, field.KEY_HASH));
       if (source.cancelled.has(offset) || (lane && isCancelledIn(lane, offset))) {
-        transitions.end(group, row, "cancelled");
+        transitions.endUndated(group, row, "cancelled");
       } else if (hasFinished(source, rangeOf(offset), rows.get(row, field.KEY_HASH))) {
         if (source.forgotten.has(offset)) transitions.free(group, row);
-        else transitions.end(group, row, "finished");
+        else transitions.endUndated(group, row, "finished");
       }
     }
   }
