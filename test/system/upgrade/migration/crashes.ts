@@ -17,7 +17,7 @@ interface Progress {
 export interface Crash {
   /** See `kill-at-write.ts`. */
   readonly killAt: string;
-  readonly progress: Progress;
+  readonly progress: Partial<Progress>;
 }
 
 const RISEN: Progress = { hasRisen: true, stored: "nothing", isOldStateDeleted: false };
@@ -35,10 +35,8 @@ export const CRASHES: Readonly<Record<string, Crash>> = {
   "after the rise": { killAt: "topicRecords 1", progress: RISEN },
   "in the middle of the new state": WHILE_STORING,
   "before the old state is deleted": { killAt: "removal 1", progress: { ...RISEN, stored: "all" } },
-  "before the old id rows are deleted": {
-    killAt: "removal 2",
-    progress: { ...RISEN, stored: "all", isOldStateDeleted: true },
-  },
+  // The leader deletes the old state and the id rows concurrently, so either can be first.
+  "between two deletions": { killAt: "removal 2", progress: { hasRisen: true, stored: "all" } },
 };
 
 /** A line of `proglog log dump --records`. */
@@ -66,8 +64,9 @@ export async function crash(dataDir: string, { killAt, progress }: Crash): Promi
   });
   const lines = (await commandOf(PRESENT, "log", "dump", "--records", dataDir)).trim().split("\n");
   const entries = lines.map((line) => JSON.parse(line) as Entry);
-  assert.deepEqual(progressIn(entries), progress);
-  assert.ok(hasOldRows(entries), "the id rows are deleted last");
+  const reached = progressIn(entries);
+  assert.deepEqual(reached, { ...reached, ...progress });
+  assert.ok(hasOldRows(entries), "some id rows remain");
 }
 
 /** The rises in earlier terms are those of the release. */
