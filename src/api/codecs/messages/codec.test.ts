@@ -95,7 +95,7 @@ test("the last member of a oneof counts, embedded messages are merged, and unkno
   const unlimited = [0x30, 1];
   const end = [0x08, 1];
   const time = [0x10, 5];
-  const unknown = [0x78, 1];
+  const unknown = [0xf8, 0x01, 1];
   assert.deepEqual(settingsOf([...three, ...unlimited, ...unknown]), { attempts: Infinity });
   assert.deepEqual(settingsOf([...unlimited, ...time], [...three]), {
     attempts: 3,
