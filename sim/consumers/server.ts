@@ -209,6 +209,7 @@ export class Server {
       withId,
       listed: {
         all: { [Symbol.iterator]: () => this.#stage.log.topics.values() },
+        names: { [Symbol.iterator]: () => this.#stage.log.topics.keys() },
         withId: (id: number) => {
           const isLarge = this.#stage.hasLargeState && withId(id)?.name === CONSUMERS_TOPIC;
           return isLarge ? { partitions: [{ sizeBytes: Infinity }] } : undefined;

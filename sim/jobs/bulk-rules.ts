@@ -83,7 +83,9 @@ export function survivorsOf(before: readonly Model[], after: Model, call: BulkCa
 
 /** A redriven job whose row was evicted stays forgotten if it is stopped before the leader has read its letter. */
 function stoppedIn(job: Job, group: Group): Job {
-  const after = cancelled(job, group) as Job;
+  const own = cancelled(job, group) as Job;
+  const isOwed = own.in[group].owes !== undefined;
+  const after = isOwed ? withProgress(own, group, { mayBeInSummary: true }) : own;
   const mayLackRow = job.evicts && job.in[group].ahead !== undefined;
   return mayLackRow ? withProgress(after, group, { mayBeForgotten: true }) : after;
 }

@@ -1,28 +1,54 @@
 /** The calls about one topic's jobs. They run in *steps*: the calls of a step race, and the model must explain them. */
-import { deadTopicOf, delayedTopicOf, encodeBatch, ProglogError } from "../../src/base/index.ts";
+import {
+  deadTopicOf,
+  delayedTopicOf,
+  encodeBatch,
+  JOB_CANCELLED,
+  outcomesTopicOf,
+  ProglogError,
+  TENANT_HEADER,
+} from "../../src/base/index.ts";
 import type {
   CancellableState,
   GetJobResponse,
   JobReport,
   ListedJob,
   WorkRequest,
+  WorkResponse,
   WorkResult,
 } from "../../src/base/index.ts";
 import { requestOf } from "../queues/clients.ts";
 import { CLOCK_SKEW_MS } from "../queues/ledger.ts";
 import type { Stage } from "../queues/stage.ts";
+import {
+  type Group as StoredGroup,
+  hasRoomForRows,
+  isRunning,
+} from "../../src/groups/consumers/core/index.ts";
 import * as bulk from "./bulk-rules.ts";
-import { type Endpoint, isRepeatable } from "./endpoint.ts";
+import { type Endpoint, FENCES, isRepeatable } from "./endpoint.ts";
 import { type Event, linearize } from "./linearize.ts";
 import type { LogEvents } from "./log-events.ts";
-import { GROUPS, isLost, isUnfinished, jobOf, lettersOf, orderIn, statesOf } from "./model.ts";
+import {
+  GROUPS,
+  isInQueue,
+  isLost,
+  isMarked,
+  isUnfinished,
+  jobOf,
+  lettersOf,
+  orderIn,
+  statesOf,
+} from "./model.ts";
 import type { Group, Job, Model, Order, Progress, Setup } from "./model.ts";
 import { Turns, withPlaces } from "./order-rules.ts";
+import * as outcomes from "./outcome-rules.ts";
 import { recreated, withOwner } from "./owner-rules.ts";
 import * as rare from "./rare-states.ts";
 import { readsOf } from "./reads.ts";
 import * as rules from "./rules.ts";
 import { type Reference, SLEEP_MS } from "./rules.ts";
+import { hasJobAfterTurn, TenantTurns } from "./tenant-rules.ts";
 
 export const PLAIN = "plain";
 export const PRIORITIZED = "prioritized";
@@ -74,6 +100,12 @@ export function workRequest(
   };
 }
 
+/** The settings that make the owner a queue's group, if the setup says so. */
+export function queueSettings(setup: Setup, group: Group): WorkRequest["settings"] {
+  const { tenantConcurrency } = setup;
+  return isInQueue(setup, group) ? { queue: true, outcomes: true, tenantConcurrency } : {};
+}
+
 export class Clients {
   /** All that explain the steps so far. */
   models: readonly Model[] = [[]];
@@ -85,7 +117,7 @@ export class Clients {
   /** What `produce()` has returned. */
   results: Reference[] = [];
   /** The groups that belong to a queue. */
-  queues: readonly Group[] = [];
+  queues: readonly Group[];
   readonly topic: string;
   readonly #log: LogEvents;
   readonly endpoint: Endpoint;
@@ -102,6 +134,9 @@ export class Clients {
   /** The groups in which this step may have redriven jobs. */
   readonly #redriving = new Set<Group>();
   readonly #turns = { key: new Turns(), none: new Turns() };
+  readonly #tenantTurns = new TenantTurns();
+  /** Whether this step may have marked a job as cancelled, or has ended the lease of such a job. */
+  #mayHaveMarks = false;
 
   constructor(stage: Stage, endpoint: Endpoint, log: LogEvents, name: string = log.topic) {
     this.#stage = stage;
@@ -109,6 +144,7 @@ export class Clients {
     this.#log = log;
     this.topic = log.topic;
     this.#name = name;
+    this.queues = GROUPS.filter((group) => isInQueue(log.setup, group));
   }
 
   get setup(): Setup {
@@ -117,6 +153,10 @@ export class Clients {
 
   get owner(): Group {
     return (this.model[0] ?? this.setup).owner;
+  }
+
+  get hasOutcomes(): boolean {
+    return isInQueue(this.setup, this.setup.owner);
   }
 
   /** A copy of what the log's events need to tell retention from commands. */
@@ -134,6 +174,7 @@ export class Clients {
     await Promise.all(calls);
     await this.endpoint.fence();
     await this.#untilRedriven();
+    await this.#untilCancelled();
     // The checkers learn of a commit after the event that has caused it.
     await stage.sleep(1);
     const logged = this.#log.take();
@@ -142,6 +183,7 @@ export class Clients {
     const events = [...logged, ...this.#events.splice(0)];
     for (const { text } of events) stage.world.note(`${this.#name}: ${text}`);
     const raced = linearize(this.models, events);
+    if (this.hasOutcomes) this.#finally("J10", ["each ending has its outcome"], outcomes.isSettled);
     const finalEvents = this.#finalEvents.splice(0);
     const { states, unexplained } =
       raced.states.length === 0 || finalEvents.length === 0
@@ -151,6 +193,7 @@ export class Clients {
     if (first !== undefined) {
       const isShown = (job: Job): boolean =>
         isUnfinished(job) ||
+        !outcomes.isSettled([job]) ||
         first.text.includes(`"serial":${job.serial},`) ||
         first.text.includes(`"jobId":"${job.jobId}"`) ||
         GROUPS.some((group) => lettersOf(job, group).length > 0);
@@ -175,12 +218,17 @@ export class Clients {
   async produce(order: Order, sentAtMs?: number): Promise<void> {
     const stage = this.#stage;
     const { topic } = this;
-    const { serial, partition, key, jobId, dedupeId, delayMs } = order;
+    const { serial, partition, key, jobId, dedupeId, delayMs, tenant, replace } = order;
     this.#serialMax = Math.max(this.#serialMax, serial);
     const record = {
       key: key === undefined ? null : Buffer.from(key),
       value: Buffer.from(JSON.stringify(order)),
+      headers:
+        tenant === undefined || jobId !== undefined
+          ? []
+          : [{ key: TENANT_HEADER, value: Buffer.from(tenant) }],
     };
+    this.#mayHaveMarks ||= replace === true;
     if ((jobId ?? dedupeId ?? delayMs) === undefined) {
       const batch = encodeBatch([record], { nowMs: stage.world.clock().now() });
       await this.endpoint.once(({ replica }) =>
@@ -191,7 +239,8 @@ export class Clients {
     const { nowMs } = stage.world;
     const callToken = jobId && `call ${serial}`;
     const dedupeMs = dedupeId === undefined ? undefined : SLEEP_MS;
-    const changes = [{ record, partition, jobId, callToken, dedupeId, dedupeMs, delayMs }];
+    const named = jobId !== undefined && { jobId, tenant, replace };
+    const changes = [{ record, partition, callToken, dedupeId, dedupeMs, delayMs, ...named }];
     stage.count("produces");
     const [result] =
       (await this.endpoint.once(({ consumers }) => {
@@ -249,12 +298,14 @@ export class Clients {
     const allows = (job: Job | undefined): boolean =>
       this.#allows(job, group, status) &&
       rules.allowsError(job, group, status) &&
+      outcomes.allowsResult(job, group, status, withRecord && !this.#hasLogEvents) &&
       (!withRecord ||
         rules.allowsDetails(job, group, response, {
           hasPriorities,
           mayBeGone: this.#hasLogEvents,
         }));
     this.#count(rare.ofReport(this.model, group, reference, response));
+    this.#count({ lookedUpResults: Boolean(status.result) });
     const isDeadById = status.state === "dead" && reference.serial === undefined;
     this.#count({ deadByIdAfterRestore: isDeadById && this.#name !== topic });
     const record = withRecord && response.record && orderIn(response.record.value).serial;
@@ -287,6 +338,25 @@ export class Clients {
     this.#write("J7", ["jobCounts", group, counts], (model) => bulk.counted(model, group, counts));
   }
 
+  /** Takes a step of its own, in which the leader may still end lost jobs and write dead letters. */
+  async checkTotals(): Promise<void> {
+    const key = { group: this.owner, topic: this.topic };
+    const before = this.#log.totals;
+    const { stats } = await this.endpoint.surely(async ({ consumers }) =>
+      (await consumers.jobs()).counts(key, CALLER, { stats: true }),
+    );
+    const { finished = 0, dead = 0, cancelled = 0 } = stats ?? {};
+    const totals = { finished, dead, cancelled };
+    this.#read("J12", ["stats", totals], (model) => outcomes.allowsTotals(model, totals));
+    this.#finally("J10", ["the outcomes add up to", totals, before], () =>
+      (["finished", "dead", "cancelled"] as const).every(
+        (state) => before[state] <= totals[state] && totals[state] <= this.#log.totals[state],
+      ),
+    );
+    this.#count({ totals: finished * dead * cancelled > 0 });
+    await this.step();
+  }
+
   /** A list is no snapshot, so it is checked only if no job changes during its step. */
   async list(
     group: Group,
@@ -309,10 +379,17 @@ export class Clients {
     const nowMs = this.#stage.world.clock().now();
     const isRight = (job: Job): boolean => {
       const report = reports.get(job.serial);
+      const lacksOutcome = isInQueue(job, group) && job.in[group].outcome === undefined;
       const isOmitted =
-        job.in[group].isDiscarded === true || (state === "finished" && job.gone !== undefined);
+        job.in[group].isDiscarded === true ||
+        (state === "finished" && (job.gone !== undefined || lacksOutcome));
       if (report !== undefined) {
-        return report.state === state && !isOmitted && this.#allows(job, group, report);
+        return (
+          report.state === state &&
+          !isOmitted &&
+          this.#allows(job, group, report) &&
+          outcomes.allowsResult(job, group, report, true)
+        );
       }
       // Its release may be in flight.
       if (job.stage === "delayed" && (job.dueAtMs ?? 0) < nowMs + CLOCK_SKEW_MS) return true;
@@ -320,7 +397,8 @@ export class Clients {
     };
     const isLatestFirst = (model: Model): boolean =>
       [...reports.keys()]
-        .map((serial) => jobOf(model, serial)?.index ?? 0)
+        .map((serial) => jobOf(model, serial))
+        .map((job) => job?.in[group].outcome ?? job?.index ?? 0)
         .every((index, at, all) => index <= (all[at - 1] ?? Infinity));
     this.#read(
       "J2",
@@ -347,6 +425,7 @@ export class Clients {
     const { topic } = this;
     const { sent } = reference;
     const named = { id: "", jobId: sent.jobId };
+    this.#mayHaveMarks ||= method === "cancel";
     if (method === "retry") this.#redriving.add(group);
     const delayMs = 1 + this.#stage.below(3_000);
     const outcome = await this.endpoint.attempt(async ({ consumers }) => {
@@ -412,7 +491,7 @@ export class Clients {
   ): Promise<void> {
     const requestId = String(this.#stage.below(2 ** 30));
     const request = {
-      ...workRequest(group, this.topic, { leaseMs }),
+      ...workRequest(group, this.topic, { leaseMs, ...queueSettings(this.setup, group) }),
       requestId,
       maxLeases,
       runRecords: 1,
@@ -423,13 +502,20 @@ export class Clients {
     let isIntact = true as boolean;
     let attempts = 0;
     let isReading = false;
+    let hasUsedTurn = false as boolean;
     const { leases, leader } = await this.endpoint.surely(async (served) => {
       const { consumers, replica } = served;
       const { ended } = readsOf(served, this.topic, group);
       const { machines } = this.#stage.cluster;
       isIntact &&= !machines.some((each) => each.replica === replica && each.wasDamaged);
       attempts += 1;
+      const stored = (await consumers.jobs()).groupOf(request);
+      // Above its share, a group stops before a record without a row, as it does before an unreadable one.
+      const hasRoom = (): boolean => !this.setup.evicts || !stored || hasRoomForRows(stored, 1);
+      isIntact &&= hasRoom();
+      hasUsedTurn = stored !== undefined && hasJobAfterTurn(stored);
       const response = await consumers.work(request, CALLER);
+      isIntact &&= hasRoom();
       const { started, failed } = readsOf(served, this.topic, group);
       // A read that has failed is repeated only seconds later.
       isReading = started > ended || failed > 0;
@@ -466,6 +552,10 @@ export class Clients {
       this.leases.push(...given);
       const turns = this.#turns[group];
       const isAlone = this.#callsInStep === 1 && attempts === 1 && models.length === 1;
+      if (isInQueue(this.setup, group)) {
+        const isSingle = isAlone && isIntact && !isReading && !hasUsedTurn && serials.length === 1;
+        this.#checkTenantTurn(leader, before, isSingle ? serials[0] : undefined);
+      }
       if (!isAlone || !isIntact || isReading || serials.length !== 1) {
         turns.forget();
         return;
@@ -482,6 +572,11 @@ export class Clients {
     const { group, serial, lease, offset } = given;
     const [result, progress] = OUTCOMES[outcome];
     this.leases = this.leases.filter((each) => each !== given);
+    this.#noteMarks(given);
+    if (outcome === "done" && isInQueue(this.setup, group)) {
+      await this.#succeed(given, rules.reported);
+      return;
+    }
     const error = outcome === "fail" ? rules.errorOf(serial) : undefined;
     const results = [{ lease, offset, error, ...result }];
     await this.#work({ ...workRequest(group, this.topic), results });
@@ -490,8 +585,21 @@ export class Clients {
     );
   }
 
+  /** The job's record must exist. Otherwise, a new leader may abort its handler. */
+  async renew({ group, serial, lease, offset }: Lease): Promise<void> {
+    const results = [{ lease, offset, outcome: "extend" as const }];
+    const { refused } = await this.#work({ ...workRequest(group, this.topic), results });
+    const [rejection] = refused;
+    const isCancelled = rejection?.error.details["reason"] === JOB_CANCELLED;
+    this.#count({ "cancel.renewal": isCancelled });
+    this.#read("J3", ["renew", { serial, group }, rejection?.error.message], (model) => {
+      const { state, isCancelling = false } = jobOf(model, serial)?.in[group] ?? {};
+      return state === "active" && (isCancelling ? isCancelled : rejection === undefined);
+    });
+  }
+
   /** Takes steps of its own. Resolves with a lease that has expired, if the group has a job to lease. */
-  async letExpire(group: Group): Promise<Lease | undefined> {
+  async letExpire(group: Group, cancels: boolean): Promise<Lease | undefined> {
     const { length } = this.leases;
     await this.step(this.poll(group, 1, 0, SHORT_LEASE_MS));
     const [given] = this.leases.splice(length);
@@ -505,22 +613,38 @@ export class Clients {
         const lanes = await table.whenCommitted(() => table.describe(key, Infinity)?.lanes ?? []);
         return lanes.filter(({ state }) => state === "running").length;
       });
+    if (cancels) {
+      const { partition } = jobOf(this.model, serial) as Job;
+      await this.change("cancel", group, {
+        serial,
+        sent: { partition, offset: (jobOf(this.model, serial) as Job).offset },
+      });
+    }
     do await this.#stage.sleep(EXPIRY_CHECK_MS);
     while ((await leaseCount()) > running);
-    this.#stage.count("expiries");
+    this.#stage.count(cancels ? "cancel.expiry" : "expiries");
+    this.#tenantTurns.forget();
     this.#turns[group].forget();
     this.#write("J2", ["expiry", { serial, group }], (model) =>
-      rules.reported(model, group, serial, { state: "retrying", hasExpired: true }),
+      rules.reported(model, group, serial, {
+        state: "retrying",
+        hasExpired: true,
+      }),
     );
     await this.step();
     return given;
   }
 
-  async finishLate({ group, serial, lease, offset }: Lease): Promise<void> {
+  async finishLate(given: Lease): Promise<void> {
+    const { group, serial, lease, offset } = given;
+    if (isInQueue(this.setup, group)) {
+      await this.#succeed(given, rules.finishedLate);
+      return;
+    }
     const results = [{ lease, offset, outcome: "done" as const }];
     await this.#work({ ...workRequest(group, this.topic), results });
     this.#write("J2", ["late done", { serial, group }], (model) =>
-      rules.finishedLate(model, group, serial),
+      rules.finishedLate(model, group, serial, OUTCOMES.done[1]),
     );
   }
 
@@ -594,6 +718,7 @@ export class Clients {
     const request = { group, topic: this.topic, offsets: [{ partition, offset }] };
     await this.endpoint.surely(async ({ consumers }) => (await consumers.loaded()).reset(request));
     this.#stage.count("resets");
+    this.#tenantTurns.forget();
     this.#write("J2", ["reset", request], (model) => [
       rules.reset(model, group, partition, offset),
     ]);
@@ -624,6 +749,10 @@ export class Clients {
         ]);
         return [...letters].map((each) => rangeOf(deadTopicOf({ topic, name }), 0, each));
       });
+      const { outcome } = job.in[job.owner];
+      if (withRecord && outcome !== undefined) {
+        ranges.push(rangeOf(outcomesTopicOf({ topic, name: job.owner }), 0, outcome));
+      }
       if (withRecord) {
         const delayed = delayedTopicOf(replica.topicTable.named(topic)?.id ?? 0);
         const isAppended = job.stage === "appended";
@@ -667,8 +796,78 @@ export class Clients {
     });
   }
 
-  async #work(request: WorkRequest): Promise<void> {
-    await this.endpoint.surely(({ consumers }) => consumers.work(request, CALLER));
+  #noteMarks({ group, serial }: Lease): void {
+    this.#mayHaveMarks ||= this.models.some((model) =>
+      model.some((job) => job.serial === serial && isMarked(job.in[group])),
+    );
+  }
+
+  /** The outcome of a cancelled job waits for the read of its record. */
+  async #untilCancelled(): Promise<void> {
+    if (!this.#mayHaveMarks || !this.hasOutcomes) return;
+    this.#mayHaveMarks = false;
+    await this.#until("a cancelled job has not ended", (group) =>
+      [...group.context.table.cancelling].every(
+        (row) => group.context.groupOf(row) !== group || isRunning(group, row),
+      ),
+    );
+  }
+
+  /** Sends a result with an output. On a full disk, it waits until that result is stored or lost. */
+  async #succeed(
+    { group, serial, lease, offset }: Lease,
+    rule: typeof rules.reported,
+  ): Promise<void> {
+    const result = `${this.topic} ${serial} ${this.#stage.below(2 ** 30)}`;
+    const outputs = [{ topic: FENCES, partition: 0, record: { value: Buffer.from(result) } }];
+    const results = [
+      { lease, offset, outcome: "done" as const, result: JSON.stringify(result), outputs },
+    ];
+    const request = { ...workRequest(group, this.topic), results };
+    const { refused } = await this.#work(request);
+    this.#write("J2", ["done", { serial, group }, result], (model) =>
+      rule(model, group, serial, rules.succeeded(result)),
+    );
+    const [rejection] = refused;
+    if (rejection === undefined || rejection.error.details["reason"] === JOB_CANCELLED) return;
+    this.#stage.count("waitingResults");
+    this.#tenantTurns.forget();
+    await this.#until("a result waits", ({ deferred }) => deferred.first === undefined);
+    this.#write("J2", ["the result may be lost", result, rejection.error.message], (model) =>
+      rules.withoutResult(model, group, serial, result),
+    );
+  }
+
+  /** Waits until the committed state of the owner meets a condition. */
+  async #until(problem: string, holds: (group: StoredGroup) => boolean): Promise<void> {
+    await this.endpoint.surely(async ({ consumers }) => {
+      const table = await consumers.loaded();
+      const jobs = await consumers.jobs();
+      const isMet = await table.whenCommitted(() => {
+        const group = jobs.groupOf({ group: this.owner, topic: this.topic });
+        return group === undefined || holds(group);
+      });
+      if (!isMet) throw new ProglogError("UNAVAILABLE", problem);
+    });
+  }
+
+  /** Without `serial`, the poll does not show whose turn it was. */
+  #checkTenantTurn(leader: object, before: Model, serial: number | undefined): void {
+    if (serial === undefined) {
+      this.#tenantTurns.forget();
+      return;
+    }
+    const hasPriorities = this.topic === PRIORITIZED;
+    const turn = this.#tenantTurns.take(leader, before, this.owner, serial, hasPriorities);
+    if (turn !== undefined) this.#stage.count(`tenants.${turn}`);
+    if (turn !== "unfair") return;
+    const jobs = before.filter(isUnfinished).map((job) => JSON.stringify(job));
+    const message = `in ${this.#name}, job ${serial} is its tenant's second start while another tenant waits`;
+    this.#stage.cluster.report("J11", [message, ...jobs].join("\n    "));
+  }
+
+  #work(request: WorkRequest): Promise<WorkResponse> {
+    return this.endpoint.surely(({ consumers }) => consumers.work(request, CALLER));
   }
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {

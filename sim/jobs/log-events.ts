@@ -4,17 +4,19 @@ import {
   decodeBatch,
   ENTRY_TYPE,
   HELD_TOPIC,
+  outcomesTopicOf,
   sourceIdOfDelayed,
 } from "../../src/base/index.ts";
-import type { Entry } from "../../src/base/index.ts";
+import type { Entry, StoredOutcome } from "../../src/base/index.ts";
 import { decodeRemovals, TopicTable } from "../../src/storage/log/index.ts";
 import type { OffsetRange, Partition } from "../../src/storage/log/index.ts";
 import { partsOf } from "../replica/content.ts";
+import { FENCES } from "./endpoint.ts";
 import type { Event } from "./linearize.ts";
 import {
   GROUPS,
-  holdersOf,
   isHeld,
+  isInQueue,
   jobOf,
   orderIn,
   WAITING,
@@ -22,7 +24,8 @@ import {
   withProgress,
 } from "./model.ts";
 import type { Group, Job, Model, Order, Setup } from "./model.ts";
-import { UNPLACED } from "./rules.ts";
+import { recorded, type Totals, withEnding, withoutOutcomes } from "./outcome-rules.ts";
+import { UNPLACED, withIdFreed } from "./rules.ts";
 
 /** A partition of the topic, its delayed records, or the dead letters of a group. */
 type Place = number | "delayed" | Group;
@@ -37,6 +40,11 @@ export class LogEvents {
   readonly setup: Setup;
   /** By partition, the highest offset below which an operator has asked to delete. Retention causes other removals. */
   readonly deletedBefore: number[] = [0, 0, 0];
+  /** The endings that the outcomes have reported. */
+  totals: Totals = { finished: 0, dead: 0, cancelled: 0 };
+  /** The erased records, with the number of the `take` that has reported each. */
+  readonly #erased: (OffsetRange & { partition: number; take: number })[] = [];
+  #takes = 0;
   readonly #topics = new TopicTable();
   readonly #events: Event<Model>[] = [];
 
@@ -47,6 +55,7 @@ export class LogEvents {
 
   /** The events since the last call. */
   take(): Event<Model>[] {
+    this.#takes += 1;
     return this.#events.splice(0);
   }
 
@@ -61,8 +70,15 @@ export class LogEvents {
       }
       for (const each of erasures) this.#gone(this.#topics.partition(each), each, "erased");
     }
+    const outputs: string[] = [];
+    const results: unknown[] = [];
     for (const { batch, ...id } of partsOf(type, payload)) {
       const to = this.#topics.partition(id);
+      if (to?.topic.name === this.#outcomesTopic) results.push(...this.#outcomes(batch));
+      if (to?.topic.name === FENCES) {
+        const values = decodeBatch(batch).map(({ value }) => textOf(value) ?? "");
+        outputs.push(...values.filter((value) => value.startsWith(this.topic)));
+      }
       if (to?.topic.name === HELD_TOPIC) this.#held(batch);
       const place = this.#placeOf(to);
       if (place === undefined) continue;
@@ -73,6 +89,9 @@ export class LogEvents {
         const text = `${JSON.stringify(order)} is stored at ${place}/${offset}`;
         const add = (rule: string, apply: Event<Model>["apply"]): void =>
           void this.#events.push({ rule, text, index, apply });
+        if (order.replace === true && place === (order.delayMs ? "delayed" : order.partition)) {
+          this.#events.push(replacing(order));
+        }
         if (place === "delayed") {
           const at = { stage: place, offset, index, dueAtMs: timestampMs };
           add(
@@ -92,6 +111,52 @@ export class LogEvents {
         }
       }
     }
+    const hasOutput = (result: unknown): boolean =>
+      result === undefined || outputs.includes(result as string);
+    if (outputs.length !== results.length || !results.every(hasOutput)) {
+      const text = `the outputs ${JSON.stringify(outputs)} accompany the results ${JSON.stringify(results)}`;
+      this.#events.push({ rule: "J10", text, index, apply: () => [] });
+    }
+  }
+
+  get #outcomesTopic(): string {
+    return outcomesTopicOf({ topic: this.topic, name: this.setup.owner });
+  }
+
+  /** Returns the results of the finished jobs. */
+  #outcomes(batch: Uint8Array): unknown[] {
+    return decodeBatch(batch).flatMap(({ offset: at, key, value, headers }) => {
+      const outcome = {
+        ...(JSON.parse(textOf(value) ?? "") as StoredOutcome),
+        key: textOf(key),
+        at,
+      };
+      const { state, count, partition, offset, result } = outcome;
+      this.totals = { ...this.totals, [state]: this.totals[state] + (count ?? 1) };
+      const header = (name: string): string | undefined =>
+        textOf(headers.find((each) => each.key === `proglog-${name}`)?.value);
+      // An erasure finds an outcome by its key or by these headers, and covers those that are written while it runs.
+      const isErasable =
+        header("partition") === partition?.toString() && header("offset") === offset?.toString();
+      const isTooLate = this.#erased.some(
+        ({ from, to, ...each }) =>
+          each.take < this.#takes &&
+          each.partition === partition &&
+          from <= (offset ?? -1) &&
+          (offset ?? -1) < to,
+      );
+      const isAnonymous = [outcome.key, outcome.id, outcome.tenant, offset, result].every(
+        (each) => each === undefined,
+      );
+      const isValid = isErasable && !isTooLate && (count === undefined || isAnonymous);
+      this.#events.push({
+        rule: "J10",
+        text: `the outcome ${JSON.stringify(outcome)} is stored`,
+        index: this.index,
+        apply: (model) => (isValid ? recorded(model, outcome) : []),
+      });
+      return state === "finished" ? [result] : [];
+    });
   }
 
   #held(batch: Uint8Array): void {
@@ -113,8 +178,19 @@ export class LogEvents {
 
   #gone(of: Partition | undefined, range: OffsetRange, how: Job["gone"]): void {
     const place = this.#placeOf(of);
-    if (place === undefined || (place === "delayed" && how === "deleted")) return;
     const has = (offset = -1): boolean => range.from <= offset && offset < range.to;
+    if (of?.topic.name === this.#outcomesTopic) {
+      this.#events.push({
+        rule: "J10",
+        text: `the outcomes ${range.from} to ${range.to - 1} are ${how}`,
+        index: this.index,
+        apply: (model) => [withoutOutcomes(model, has)],
+      });
+    }
+    if (place === undefined || (place === "delayed" && how === "deleted")) return;
+    if (how === "erased" && typeof place === "number") {
+      this.#erased.push({ ...range, partition: place, take: this.#takes });
+    }
     const isRetention =
       how === "deleted" && typeof place === "number" && range.to > (this.deletedBefore[place] ?? 0);
     this.#events.push({
@@ -137,18 +213,35 @@ export class LogEvents {
   }
 }
 
+function textOf(bytes: Uint8Array | null | undefined): string | undefined {
+  return bytes ? Buffer.from(bytes).toString() : undefined;
+}
+
+/** The leader stops the replaced job when it builds the entry. The new job is visible only once that is committed. */
+function replacing(order: Order): Event<Model> {
+  return {
+    rule: "J1",
+    text: `job ${order.serial} replaces the holder of its id`,
+    apply: (model) => (jobOf(model, order.serial) ? [model] : withIdFreed(model, order)),
+  };
+}
+
 function moved(model: Model, { serial }: Order, at: Location): Model[] | undefined {
   const job = jobOf(model, serial);
   if (job?.isMoving !== true || job.stage !== "delayed") return undefined;
   return [withJob(model, { ...job, ...at, isMoving: false })];
 }
 
-/** The owner changes only once the topic has a job. */
 function added(model: Model, order: Order & Setup, at: Location): Model[] {
-  const { serial, jobId, dedupeId } = order;
+  const { serial, dedupeId } = order;
   const isRepeated = dedupeId !== undefined && model.some((job) => job.dedupeId === dedupeId);
   if (isRepeated || jobOf(model, serial) !== undefined) return [];
-  if (!holdersOf(model, jobId).includes(undefined)) return [];
+  return withIdFreed(model, order).map((freed) => withNewJob(freed, order, at));
+}
+
+/** The owner changes only once the topic has a job. */
+function withNewJob(model: Model, order: Order & Setup, at: Location): Model {
+  const { serial, jobId } = order;
   const { owner } = model[0] ?? order;
   const job = { ...order, ...at, owner, isNewest: true, in: { key: WAITING, none: WAITING } };
   const others = model.map((each) =>
@@ -156,7 +249,7 @@ function added(model: Model, order: Order & Setup, at: Location): Model[] {
   );
   // Only the order within an id matters. Sorting the rest lets equivalent models be equal.
   const last = model.findLastIndex((each) => each.serial < serial || each.jobId === (jobId ?? ""));
-  return [others.toSpliced(last + 1, 0, job)];
+  return others.toSpliced(last + 1, 0, job);
 }
 
 /** A release that is in flight survives the erasure of its delayed record. */
@@ -201,8 +294,17 @@ function withCopiesSettled(model: Model, isRetention: boolean): Model[] {
 function died(model: Model, { serial }: Order, group: Group, letter: number): Model[] {
   const job = jobOf(model, serial);
   if (job?.in[group].state !== "rejected") return [];
-  const dead = { state: "dead", letter, isLetterGone: false, ...UNPLACED } as const;
-  return [withJob(model, withProgress(job, group, dead))];
+  const dead = {
+    state: "dead",
+    letter,
+    isLetterGone: false,
+    isReplaced: undefined,
+    ...UNPLACED,
+  } as const;
+  const owed = isInQueue(job, group) && ({ owes: "dead" } as const);
+  return [
+    withJob(model, withEnding(withProgress(job, group, { ...dead, ...owed }), group, "dead")),
+  ];
 }
 
 function withoutRecords(

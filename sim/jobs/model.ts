@@ -16,6 +16,8 @@ export interface Order {
   readonly jobId?: string | undefined;
   readonly dedupeId?: string | undefined;
   readonly delayMs?: number | undefined;
+  readonly tenant?: string | undefined;
+  readonly replace?: boolean | undefined;
 }
 
 /** The same for all jobs of a topic. */
@@ -24,7 +26,12 @@ export interface Setup {
   readonly owner: Group;
   /** Whether the job table is so small that ended jobs lose their rows. */
   readonly evicts: boolean;
+  /** If set, the owner is a queue's group from the start, and has outcomes. Only then do jobs have tenants. */
+  readonly tenantConcurrency?: number | undefined;
 }
+
+/** How often a job has ended in a queue's group. `doubtful`: it was skipped or lost, perhaps without a row. */
+export type Endings = Readonly<Record<"finished" | "dead" | "cancelled" | "doubtful", number>>;
 
 /** A job in one group. */
 export interface Progress {
@@ -59,6 +66,20 @@ export interface Progress {
   readonly inherited?: "finished" | "skipped" | undefined;
   /** Its latest lease has expired. */
   readonly hasExpired?: boolean;
+  /** It was replaced while it was running, so this is its last attempt. */
+  readonly isReplaced?: boolean | undefined;
+  /** It was cancelled while it was running. */
+  readonly isCancelling?: boolean | undefined;
+  /** In a queue's group: its state before its latest lease. */
+  readonly leasedFrom?: Progress["state"];
+  /** The outcome that the log has yet to show. With `finished`, the job is still active, but has no lease. */
+  readonly owes?: "finished" | "dead" | "cancelled" | undefined;
+  /** Its cancellation needs no outcome of its own. */
+  readonly mayBeInSummary?: boolean | undefined;
+  /** What its latest successful attempt has returned. */
+  readonly result?: string;
+  /** The offset of the outcome with that result, while it exists. */
+  readonly outcome?: number | undefined;
 }
 
 export interface Job extends Order, Setup {
@@ -76,6 +97,11 @@ export interface Job extends Order, Setup {
   readonly gone?: "deleted" | "erased" | undefined;
   /** No reset reaches it. An erased job stays `erased` when it is deleted. */
   readonly isBelowLowest?: boolean;
+  /** A reset of the queue's group has reached it. */
+  readonly wasReplayed?: boolean;
+  /** The serial of the job that has replaced it. */
+  readonly replacedBy?: number;
+  readonly endings?: Endings;
   readonly in: Readonly<Record<Group, Progress>>;
 }
 
@@ -96,7 +122,7 @@ export function newestWith(model: Model, jobId: string | undefined): Job | undef
   return jobsWith(model, jobId).findLast(({ isNewest }) => isNewest);
 }
 
-/** The id's newest job if the owner has not ended it, or else the newest of its earlier jobs that the owner redrives. */
+/** The id's newest job if the owner has not ended it, or else the newest of its earlier jobs that is redriven or marked. */
 export function holderOf(model: Model, jobId: string | undefined): Job | undefined {
   return holdersOf(model, jobId)[0];
 }
@@ -104,8 +130,10 @@ export function holderOf(model: Model, jobId: string | undefined): Job | undefin
 /** The first is the usual one. A rejected job whose record is gone holds its id until the leader has noticed that. */
 export function holdersOf(model: Model, jobId: string | undefined): (Job | undefined)[] {
   const jobs = jobsWith(model, jobId);
-  const redriven = jobs.filter((job) => job.in[job.owner].letter !== undefined);
-  const candidates = [...redriven, ...jobs.filter(({ isNewest }) => isNewest)];
+  const earlier = jobs.filter(
+    (job) => job.in[job.owner].letter !== undefined || isMarked(job.in[job.owner]),
+  );
+  const candidates = [...earlier, ...jobs.filter(({ isNewest }) => isNewest)];
   const holderWith = (states: readonly Progress["state"][]): Job | undefined =>
     candidates.findLast(
       (job) => isOpen(job, job.owner) || states.includes(job.in[job.owner].state),
@@ -125,6 +153,42 @@ export function meaningsOf(model: Model, jobId: string | undefined): (Job | unde
 
 function jobsWith(model: Model, jobId: string | undefined): Job[] {
   return model.filter((job) => jobId !== undefined && job.jobId === jobId && job.gone !== "erased");
+}
+
+/** Whether the group has outcomes, and lets tenants take turns. */
+export function isInQueue({ owner, tenantConcurrency }: Setup, group: Group): boolean {
+  return group === owner && tenantConcurrency !== undefined;
+}
+
+/** Undefined if the group ignores tenants. */
+export function tenantIn(job: Job, group: Group): string | undefined {
+  return isInQueue(job, group) ? job.tenant : undefined;
+}
+
+/** Whether the job gets no further attempt. */
+export function isMarked({ isCancelling, isReplaced }: Progress): boolean {
+  return isCancelling === true || isReplaced === true;
+}
+
+export function isLeased(job: Job, group: Group): boolean {
+  const { state, owes } = job.in[group];
+  return state === "active" && owes === undefined;
+}
+
+export function isAtLimit(model: Model, job: Job, group: Group): boolean {
+  if (tenantIn(job, group) === undefined) return false;
+  const leased = model.filter((each) => each.tenant === job.tenant && isLeased(each, group));
+  return leased.length >= (job.tenantConcurrency ?? Infinity);
+}
+
+/** Whether a tenant's job may get its turn only once the cursor or the lane of its key has reached it. */
+export function mayNeedCursor(model: Model, job: Job, group: Group): boolean {
+  const { hasRun = false, letter, ahead } = job.in[group];
+  if (tenantIn(job, group) === undefined || (hasRun && ahead === undefined)) return false;
+  if (letter !== undefined || job.wasReplayed === true || job.jobId === undefined) return true;
+  const isReplayed = (each: Job): boolean =>
+    each.partition === job.partition && each.wasReplayed === true;
+  return job.key !== undefined && model.some(isReplayed);
 }
 
 export function isUnfinished(job: Job): boolean {
@@ -165,7 +229,8 @@ export function isLost(job: Job, group: Group): boolean {
 /** Whether the job waits or runs outside the lane of its key, and from its own record or a copy of that. */
 export function isHeld(job: Job, group: Group): boolean {
   const { wasHeld = false, letter } = job.in[group];
-  return wasHeld && letter === undefined && isOpen(job, group);
+  const isDiverted = tenantIn(job, group) !== undefined && job.stage === "appended";
+  return (wasHeld || isDiverted) && letter === undefined && isOpen(job, group);
 }
 
 /** Whether only a copy is left of an unfinished job. */
@@ -202,6 +267,7 @@ function ownStatesOf(job: Job, group: Group): JobReport["state"][] {
   const hasName = isNamed(job) && group === job.owner && !mayLoseReceipt(job);
   const isErased = job.gone === "erased";
   const mayLackRow = isErased || mayBeEvicted(job, group);
+  const isDiverted = tenantIn(job, group) !== undefined && job.stage === "appended";
   const hasRow = hasName || wasHeld || letter !== undefined;
   // A missing record has no key, so without a row the group cannot tell which lane it belongs to.
   const lacksKey = group === "key" && job.gone !== undefined;
@@ -209,15 +275,17 @@ function ownStatesOf(job: Job, group: Group): JobReport["state"][] {
   if (state === "dead") return mayLackRow ? [state, "unknown"] : [state];
   if (state === "cancelled") return isErased || mayBeForgotten ? [state, "unknown"] : [state];
   if (state === "finished") {
-    const isDoubtful = mayBeForgotten === true || lacksKey;
-    return isErased || (isDoubtful && (!hasName || mayLackRow)) ? [state, "unknown"] : [state];
+    const isDoubtful =
+      mayBeForgotten === true || lacksKey || (isDiverted && job.gone !== undefined);
+    const keepsRow = hasName || isInQueue(job, group);
+    return isErased || (isDoubtful && (!keepsRow || mayLackRow)) ? [state, "unknown"] : [state];
   }
   const shown: JobReport["state"][] = state === "rejected" ? ["active"] : [];
   if (state !== "skipped" && !isLost(job, group)) return state === "rejected" ? shown : [state];
   if (hasRow && !mayLackRow) return ["cancelled", ...shown];
   // The owner's row shows another group that a deleted offset has had a job.
   const mayShowName = isNamed(job) && (job.gone !== undefined || group === job.owner);
-  const isShown = hasRow || mayBeCancelled || state === "rejected" || mayShowName;
+  const isShown = hasRow || isDiverted || mayBeCancelled || state === "rejected" || mayShowName;
   return ["unknown", ...(isShown ? ["cancelled" as const] : []), ...shown];
 }
 
@@ -228,10 +296,8 @@ export function mayRun(model: Model, job: Job, group: Group): boolean {
     other.partition === job.partition &&
     placeOf(other, group) < placeOf(job, group) &&
     isOpen(other, group);
-  if (waitsForId(model, job, group)) return false;
-  return !twinsOf(model, job, group).some(
-    (other) => other.in[group].state === "active" || isAhead(other),
-  );
+  if (waitsForId(model, job, group) || isAtLimit(model, job, group)) return false;
+  return !twinsOf(model, job, group).some((other) => isLeased(other, group) || isAhead(other));
 }
 
 /** A redriven job is between two offsets. */
@@ -241,8 +307,7 @@ export function placeOf(job: Job, group: Group): number {
 }
 
 export function waitsForId(model: Model, { jobId }: Job, group: Group): boolean {
-  const isRunning = (other: Job): boolean =>
-    other.jobId === jobId && other.in[group].state === "active";
+  const isRunning = (other: Job): boolean => other.jobId === jobId && isLeased(other, group);
   return jobId !== undefined && model.some(isRunning);
 }
 
@@ -252,9 +317,13 @@ export function waitsForId(model: Model, { jobId }: Job, group: Group): boolean 
  */
 export function readyIn(model: Model, group: Group): Job[] {
   const hasUnknownId = model.some((job) => job.in[group].state === "active" && isLost(job, group));
+  const mayWaitInLane = (job: Job): boolean =>
+    mayNeedCursor(model, job, group) &&
+    twinsOf(model, { ...job, tenant: undefined }, group).some((other) => isOpen(other, group));
   return model.filter(
     (job) =>
       mayRun(model, job, group) &&
+      !mayWaitInLane(job) &&
       !(hasUnknownId && job.jobId !== undefined) &&
       !(isRedriven(job, group) && twinsOf(model, job, group).some((other) => isOpen(other, group))),
   );
@@ -264,10 +333,16 @@ export function outranks(job: Order, other: Order): boolean {
   return (URGENCY[job.partition] as number) > (URGENCY[other.partition] as number);
 }
 
-/** The other appended jobs with the same key, if the group orders them. */
+/** The other appended jobs with the same key and tenant, if the group orders them. */
 export function twinsOf(model: Model, job: Job, group: Group): Job[] {
   if (group === "none" || job.key === undefined) return [];
-  return model.filter((each) => each !== job && each.key === job.key && each.stage === "appended");
+  return model.filter(
+    (each) =>
+      each !== job &&
+      each.key === job.key &&
+      each.stage === "appended" &&
+      tenantIn(each, group) === tenantIn(job, group),
+  );
 }
 
 export function withProgress(job: Job, group: Group, change: Partial<Progress>): Job {

@@ -3,9 +3,11 @@ import {
   isOpen,
   isRedriven,
   jobOf,
+  mayNeedCursor,
   newestWith,
   placeOf,
   readyIn,
+  tenantIn,
   twinsOf,
   withJob,
   withProgress,
@@ -50,7 +52,10 @@ export function predecessorsOf(model: Model, job: Job, group: Group): Job[] {
   const { ahead } = job.in[group];
   if (ahead === undefined) return [];
   return contendersIn(model, group).filter(
-    ({ serial, partition }) => partition === job.partition && ahead.includes(serial),
+    (other) =>
+      isInSameLine(job, other, group) &&
+      ahead.includes(other.serial) &&
+      !mayNeedCursor(model, other, group),
   );
 }
 
@@ -62,7 +67,7 @@ export function redrivenBefore(model: Model, job: Job, group: Group): Job[] {
   if (!isFresh(job, group)) return [];
   return contendersIn(model, group).filter(
     (other) =>
-      other.partition === job.partition &&
+      isInSameLine(job, other, group) &&
       other.in[group].ahead !== undefined &&
       other.in[group].wasHeldUp !== true &&
       placeOf(other, group) < job.offset,
@@ -90,6 +95,10 @@ export class Turns {
     if (leader !== this.#leader) this.forget();
     this.#leader = leader;
     const job = jobOf(model, serial);
+    if (job !== undefined && tenantIn(job, group) !== undefined) {
+      this.forget();
+      return undefined;
+    }
     const kind = job && kindOf(job, group);
     if (job === undefined || kind === undefined) {
       this.forget();
@@ -98,7 +107,10 @@ export class Turns {
     const priority = hasPriorities ? job.partition : 0;
     const last = this.#latest.get(priority);
     const hasRival = contendersIn(model, group).some(
-      (other) => isPeer(job, other, hasPriorities) && (kindOf(other, group) ?? kind) !== kind,
+      (other) =>
+        isPeer(job, other, hasPriorities) &&
+        tenantIn(other, group) === undefined &&
+        (kindOf(other, group) ?? kind) !== kind,
     );
     this.#latest.set(priority, kind);
     if (!hasRival || last === undefined) return undefined;
@@ -108,7 +120,7 @@ export class Turns {
 }
 
 /** The ready jobs that wait for no other job with their id or key. The manual leaves the order of such rivals open. */
-function contendersIn(model: Model, group: Group): Job[] {
+export function contendersIn(model: Model, group: Group): Job[] {
   const open = model.filter((job) => isOpen(job, group));
   const hasRival = (job: Job): boolean =>
     open.some((other) => other !== job && job.jobId !== undefined && other.jobId === job.jobId) ||
@@ -125,6 +137,10 @@ function kindOf(job: Job, group: Group): Kind | undefined {
 function isFresh(job: Job, group: Group): boolean {
   const { letter, hasRun = false } = job.in[group];
   return letter === undefined && !hasRun;
+}
+
+function isInSameLine(job: Job, other: Job, group: Group): boolean {
+  return other.partition === job.partition && tenantIn(other, group) === tenantIn(job, group);
 }
 
 function isPeer(job: Job, other: Job, hasPriorities: boolean): boolean {

@@ -3,6 +3,7 @@ import type { GetJobResponse, ScheduleResult } from "../../src/base/index.ts";
 import {
   GROUPS,
   holderOf,
+  isAtLimit,
   isHeld,
   isInCopy,
   isOpen,
@@ -60,7 +61,11 @@ export function ofStep(model: Model, states: readonly Model[]): Reached {
   };
 }
 
-export function ofResult(model: Model, { serial, jobId }: Order, result: ScheduleResult): Reached {
+export function ofResult(
+  model: Model,
+  { serial, jobId, replace }: Order,
+  result: ScheduleResult,
+): Reached {
   if (jobId === undefined) return { deduplicated: result.duplicate };
   const own = jobOf(model, serial);
   if (own !== undefined) {
@@ -84,6 +89,9 @@ export function ofResult(model: Model, { serial, jobId }: Order, result: Schedul
       "heldBy.copy": isInCopy(last, owner),
       "heldBy.redrive": isRedriven(last, owner),
     };
+  }
+  if (replace === true && isHolding) {
+    return { [`replace.${last.stage === "delayed" ? "delayed" : last.in[owner].state}`]: true };
   }
   if (isHolding) return { "freedBy.race": true };
   const isLost = isOpen({ ...last, gone: undefined }, owner);
@@ -130,7 +138,7 @@ export function ofChange(
 ): Reached {
   if (job === undefined || response === undefined) return {};
   const { state } = job.in[group];
-  if (!response) return { activeNotCancelled: method === "cancel" && state === "active" };
+  if (!response) return {};
   if (state === "waiting" && job.in[group].isAsleep) return { [`${method}.postponed`]: true };
   const kind = job.stage === "delayed" ? "delayed" : isRedriven(job, group) ? "redriven" : state;
   return { [`${method}.${kind}`]: true };
@@ -150,6 +158,7 @@ export function ofPoll(
   const later = hasPriorities ? readyIn(model, group).filter(isLater) : [];
   return {
     idsTakeTurns: queued.some((each) => waitsForId(model, each, group)),
+    "tenants.atLimit": queued.some((each) => isAtLimit(model, each, group)),
     redrivenWaits: queued.some((each) => predecessorsOf(model, each, group).length > 0),
     "copy.leased": job !== undefined && isInCopy(job, group),
     redrivenKeepsPlace: later.length > 0,

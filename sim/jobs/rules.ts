@@ -10,6 +10,8 @@ import {
   hasEnded,
   holdersOf,
   isInCopy,
+  isInQueue,
+  isLeased,
   isLost,
   isQueued,
   jobOf,
@@ -27,6 +29,7 @@ import {
 } from "./model.ts";
 import type { Group, Job, Model, Order, Progress } from "./model.ts";
 import { predecessorsOf, redrivenBefore, withoutHeldUp } from "./order-rules.ts";
+import { withEnding } from "./outcome-rules.ts";
 
 /** By partition. */
 const PRIORITIES = ["normal", "high", "low"];
@@ -75,6 +78,7 @@ export function isResultFor(job: Job, { partition, offset, atMs }: ScheduleResul
 export function allowsResult(model: Model, order: Order, result: ScheduleResult): boolean {
   const { serial, jobId, dedupeId } = order;
   let job = jobOf(model, serial);
+  if (result.duplicate && order.replace === true) return false;
   if (result.duplicate && dedupeId !== undefined) {
     job = model.find((each) => each.dedupeId === dedupeId);
   } else if (result.duplicate) {
@@ -134,10 +138,42 @@ export function allowsDetails(
 
 /** The job after `cancelJob`, or undefined if the call must not change it. */
 export function cancelled(job: Job, group: Group): Job | undefined {
-  if (!isQueued(job, group)) return undefined;
+  if (isLeased(job, group)) {
+    return withProgress(job, group, { isCancelling: true });
+  }
+  return isQueued(job, group) ? stopped(job, group) : undefined;
+}
+
+/** The job ends as cancelled. A delayed one does so in all groups. */
+function stopped(job: Job, group: Group): Job {
   const progress: Progress = { state: "cancelled", isAsleep: false, ...UNPLACED };
-  if (job.stage === "appended") return withProgress(job, group, progress);
-  return { ...job, stage: "cancelled", in: { key: progress, none: progress } };
+  const isAppended = job.stage === "appended";
+  const after: Job = isAppended
+    ? withProgress(job, group, { ...progress, isCancelling: undefined, isReplaced: undefined })
+    : { ...job, stage: "cancelled", in: { key: progress, none: progress } };
+  const counting = isAppended ? group : job.owner;
+  if (!isInQueue(job, counting)) return after;
+  const owing = withProgress(after, counting, { owes: "cancelled", mayBeInSummary: !isAppended });
+  return withEnding(owing, counting, "cancelled");
+}
+
+/** The models in which a new job may take its id. `replace` ends the holder, or marks it if it is running. */
+export function withIdFreed(model: Model, { serial, jobId, replace }: Order): Model[] {
+  if (model.some(({ replacedBy }) => replacedBy === serial)) return [model];
+  const isTaken = (job: Job): boolean =>
+    job.jobId === jobId &&
+    (job.replacedBy ?? serial) !== serial &&
+    !jobOf(model, job.replacedBy ?? 0);
+  if (model.some(isTaken)) return [];
+  return [...new Set(holdersOf(model, jobId))].flatMap((holder) => {
+    if (holder === undefined) return [model];
+    if (replace !== true) return [];
+    const { owner } = holder;
+    const after = isQueued(holder, owner)
+      ? stopped(holder, owner)
+      : withProgress(holder, owner, { isReplaced: true, mayBeCancelled: true });
+    return [withJob(model, { ...after, replacedBy: serial })];
+  });
 }
 
 export function isPending(job: Job | undefined): boolean {
@@ -200,21 +236,53 @@ export function leased(
     if (readyIn(model, group).some((other) => outranks(other, job))) return [];
     if (redrivenBefore(model, job, group).length > 0) return [];
   }
-  const running = withProgress(job, group, { state: "active", hasRun: true, ahead: undefined });
+  const before = isInQueue(job, group) && { leasedFrom: job.in[group].state };
+  const running = withProgress(job, group, {
+    state: "active",
+    hasRun: true,
+    ahead: undefined,
+    ...before,
+  });
   return [withoutHeldUp(withJob(model, running), group)];
 }
 
 export function reported(model: Model, group: Group, serial: number, progress: Progress): Model[] {
   const job = jobOf(model, serial);
-  if (job?.in[group].state !== "active") return [];
-  return [withJob(withoutHeldUp(model, group), withProgress(job, group, progress))];
+  if (job === undefined || !isLeased(job, group)) return [];
+  const { isCancelling, isReplaced } = job.in[group];
+  const wouldRunAgain = progress.state === "retrying" || progress.state === "waiting";
+  const after =
+    isCancelling || (isReplaced && wouldRunAgain)
+      ? stopped(job, group)
+      : withProgress(job, group, progress);
+  return [withJob(withoutHeldUp(model, group), after)];
+}
+
+/** In a queue's group, only the outcome finishes the job. */
+export function succeeded(result: string): Progress {
+  return { state: "active", owes: "finished", result };
+}
+
+/** A result that waits for room on the disk is lost with its leader, or with its record. */
+export function withoutResult(model: Model, group: Group, serial: number, result: string): Model[] {
+  const job = jobOf(model, serial);
+  if (job?.in[group].owes !== "finished" || job.in[group].result !== result) return [model];
+  const { leasedFrom: state = "waiting", isReplaced } = job.in[group];
+  if (isReplaced) return [withJob(model, stopped(job, group))];
+  return [withJob(model, withProgress(job, group, { state, owes: undefined }))];
 }
 
 /** The `done` result of an expired lease finishes a job that still waits. It may be too late for one that was deleted. */
-export function finishedLate(model: Model, group: Group, serial: number): Model[] {
+export function finishedLate(
+  model: Model,
+  group: Group,
+  serial: number,
+  progress: Progress,
+): Model[] {
   const job = jobOf(model, serial);
   if (job?.in[group].state !== "retrying") return [model];
-  const finished = withProgress(job, group, { state: "finished", ...UNPLACED });
+  const before = isInQueue(job, group) && ({ leasedFrom: "retrying" } as const);
+  const finished = withProgress(job, group, { ...progress, ...before });
   const after = withJob(withoutHeldUp(model, group), finished);
   return isLost(job, group) ? [model, after] : [after];
 }
@@ -245,16 +313,18 @@ export function reset(model: Model, group: Group, partition: number, offset: num
     // A reset to the start of the partition is not meant to skip the jobs that retention has passed.
     if (!isHere(job) || (isToStart && isInCopy(job, group))) return job;
     const progress = job.in[group];
+    const counted = hasEnded(progress) ? job : withEnding(job, group, "doubtful");
     if (isReplayed(job)) {
       return {
-        ...job,
+        ...(isLost(job, group) ? counted : job),
+        ...(isInQueue(job, group) && { wasReplayed: true }),
         in: { ...job.in, [group]: WAITING },
       };
     }
     if (queued.includes(job)) {
       // A rejected job has a row for its error.
       const hasRow = progress.state === "rejected" && { mayBeCancelled: true };
-      return withProgress(job, group, { state: "skipped", isAsleep: false, ...hasRow });
+      return withProgress(counted, group, { state: "skipped", isAsleep: false, ...hasRow });
     }
     // The lane of a key can begin before its first record.
     const isPassed = queued.some((other) => group === "key" || other.offset < job.offset);

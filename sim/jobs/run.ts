@@ -1,10 +1,12 @@
 /**
  * The subject `jobs`: compares job ids, states, cancellation and priorities with a model, on the servers of `queues`.
  *
- * - J1: `produce()` adds a job exactly if its id is free in the owner group, and at most once. Otherwise it returns the id's holder.
+ * - J1: `produce()` adds a job exactly if its id is free in the owner group, and at most once. Otherwise it returns the id's
+ *   holder, or replaces it.
  * - J2: lookups and lists report the model's state, also after a restore.
  * - J3: the calls about one job change exactly the job that they should. A cancelled delayed job is never appended.
- * - J4: a leased job is due and has not ended, and its key and its id are free. Unless the leader's disk has been
+ *   A cancelled running job cannot renew its lease, and ends with it.
+ * - J4: a leased job is due and has not ended, its key and its id are free, and its tenant has room. Unless the leader's disk has been
  *   damaged, no ready job is more urgent, and redriven jobs keep their place (`order-rules.ts`).
  * - J5: after the faults, every call gets a response, and every job ends.
  * - J6: only held jobs are copied. Under all rules, such a job outlives the retention of its record.
@@ -12,6 +14,10 @@
  *   reports their number.
  * - J8: within a priority, due and waiting jobs take turns, unless the leader is reading records.
  * - J9: `cancelJobs` succeeds on a full disk.
+ * - J10: each ending in a queue's group has exactly one outcome, in its entry, with the result and the output of the
+ *   attempt that finished the job. An erasure can find it, and no later outcome describes an erased job.
+ * - J11: a tenant does not get two starts while another one has a ready job of that priority and room for it.
+ * - J12: the totals of `stats` count the model's endings.
  *
  * During the storm, disks fill (`disks.ts`), the owner group changes (`owner-rules.ts`), and a small job table fills
  * (`crowd.ts`).
@@ -28,7 +34,7 @@ import { Stage } from "../queues/stage.ts";
 import { STALL_SIZES } from "../queues/stalls.ts";
 import { finale } from "../replica/finale.ts";
 import { startStorageFaults } from "../replica/storage-faults.ts";
-import { CALLER, Clients, PLAIN, PRIORITIZED, workRequest } from "./clients.ts";
+import { CALLER, Clients, PLAIN, PRIORITIZED, queueSettings, workRequest } from "./clients.ts";
 import { CROWD, Crowd } from "./crowd.ts";
 import { Disks, RESERVE_BYTES } from "./disks.ts";
 import { Endpoint, FENCES } from "./endpoint.ts";
@@ -45,6 +51,7 @@ const STEP_MS_MIN = 300;
 const SIZES = { segmentBytesMax: 32_768, freeBytesMin: RESERVE_BYTES };
 /** It has room for all unfinished jobs, but not for all ended ones. */
 const SMALL_TABLE_ROWS = 40;
+const QUEUE_CHANCE = 0.5;
 const RESTORE_CHANCE = 0.012;
 const COMBINED_FAULT_CHANCE = 0.25;
 /** With tiering, only the last two segments stay on the disk. */
@@ -56,9 +63,12 @@ export async function runJobs(options: RunOptions): Promise<RunResult> {
   const world = worldOf(options);
   const evicts = options.seed % 3 === 0;
   const owners = world.random("owners");
-  const logs = [PLAIN, PRIORITIZED].map(
-    (topic) => new LogEvents(topic, { owner: chance(owners, 0.5) ? "key" : "none", evicts }),
-  );
+  const logs = [PLAIN, PRIORITIZED].map((topic) => {
+    const owner = chance(owners, 0.5) ? "key" : "none";
+    const limit = chance(owners, 0.5) ? 1 : 2;
+    const tenantConcurrency = chance(owners, QUEUE_CHANCE) ? limit : undefined;
+    return new LogEvents(topic, { owner, evicts, tenantConcurrency });
+  });
   // The model learns of entries from the messages between replicas.
   const follow = (entry: Entry): void => logs.forEach((log) => log.committed(entry));
   const localBytes = options.seed % 2 === 0 ? LOCAL_BYTES : 0;
@@ -214,6 +224,8 @@ async function createQueue(
 ): Promise<void> {
   await createTopic(endpoint, topic);
   for (const group of new Set([setup.owner, ...GROUPS])) {
-    await endpoint.surely(({ consumers }) => consumers.work(workRequest(group, topic), CALLER));
+    await endpoint.surely(({ consumers }) =>
+      consumers.work(workRequest(group, topic, queueSettings(setup, group)), CALLER),
+    );
   }
 }

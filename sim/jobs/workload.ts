@@ -12,6 +12,7 @@ import {
   GROUPS,
   HIGH,
   isInCopy,
+  isInQueue,
   isLost,
   isNamed,
   isOpen,
@@ -28,6 +29,7 @@ import { isPending, type Reference, SLEEP_MS } from "./rules.ts";
 
 const IDS = 6;
 const KEYS = 3;
+const TENANTS = ["a", "b", undefined] as const;
 /** With more unfinished jobs, all new ones have ids, which limits their number. */
 const BACKLOG_JOBS = 8;
 const RECENT_JOBS = 15;
@@ -58,6 +60,7 @@ export class Workload {
   readonly #blocksRedrives: boolean;
   readonly #disks: Disks | undefined;
   #serial = 0;
+  #lacksRoomForOutputs = false;
 
   /** A restored server has no `disks` that fill. */
   constructor(stage: Stage, clients: Clients, disks?: Disks, blocksRedrives = false) {
@@ -94,6 +97,10 @@ export class Workload {
       await this.#cancelAll(job, group);
     } else if (job !== undefined && stage.chance(0.015)) {
       await clients.step(clients.change("cancel", group, this.#referenceTo(job), true));
+    } else if (stage.chance(0.04)) {
+      await this.#stopRunning(job, group);
+    } else if (clients.hasOutcomes && stage.chance(0.03)) {
+      await this.#shareAmongTenants();
     } else if (this.#blocksRedrives && stage.chance(0.04)) {
       await this.#redriveBehindStarted(job, "key");
     } else if (stage.chance(0.03)) {
@@ -107,6 +114,7 @@ export class Workload {
       clients.models.some((model) => !isDeepStrictEqual(jobOf(model, each.serial), each));
     const uncertain = clients.models.length > 1 ? clients.model.filter(isUncertain) : [];
     await this.#audit([job, this.#anyOf(clients.model), ...uncertain]);
+    if (clients.hasOutcomes && stage.chance(0.3)) await clients.checkTotals();
   }
 
   /** Jobs arrive while a worker is waiting, so that their entry also gets their lease. */
@@ -141,6 +149,7 @@ export class Workload {
     const { clients } = this;
     const stage = this.#stage;
     const group = stage.pick(...GROUPS);
+    this.#lacksRoomForOutputs = true;
     for (const state of CANCELLABLE) {
       await clients.step(...this.#calls(2, this.#anyJob(), group));
       if (state !== "dead" && jobsIn(clients.model, group, state).length > BULK_JOBS_MAX) continue;
@@ -155,6 +164,7 @@ export class Workload {
         hasSucceeded = await call;
       }
     }
+    this.#lacksRoomForOutputs = false;
     await this.#audit(clients.model.slice(-RECENT_JOBS));
   }
 
@@ -196,8 +206,9 @@ export class Workload {
         // Few jobs die from their copy during the storm.
         for (const lease of clients.leases) {
           const job = jobOf(clients.model, lease.serial);
-          if (job && isInCopy(job, lease.group))
+          if (job && isInCopy(job, lease.group)) {
             await clients.step(clients.report(lease, "reject"));
+          }
         }
         await this.#finishLeases(group);
       }
@@ -205,6 +216,7 @@ export class Workload {
     }
     await clients.step(...GROUPS.map((group) => clients.poll(group, 1)));
     await this.#audit(clients.model.slice(-RECENT_JOBS));
+    if (clients.hasOutcomes) await clients.checkTotals();
   }
 
   /** Call this right after a step. It later restores that moment, and continues from the model of that moment. */
@@ -243,6 +255,7 @@ export class Workload {
 
         await clients.step();
         await restored.#audit(model.slice(-RECENT_JOBS));
+        if (clients.hasOutcomes) await clients.checkTotals();
         for (let step = 0; step < RESTORED_STEPS; step++) await restored.advance();
         await clients.step(...lost.map((each) => clients.lookUp(stage.pick(...GROUPS), each)));
         await clients.step(
@@ -286,6 +299,65 @@ export class Workload {
         await clients.step(clients.change("retry", group, this.#referenceTo(job)));
       }
     }
+  }
+
+  /** A running job is cancelled or replaced twice. Its id and key stay taken until its worker reports. */
+  async #stopRunning(other: Job | undefined, group: Group): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    await clients.step(clients.poll(group, 1));
+    const lease = this.#anyOf(clients.leases.filter((each) => each.group === group));
+    const job = jobOf(clients.model, lease?.serial ?? -1);
+    if (lease === undefined || job === undefined) return;
+    const renewals = (): Promise<void>[] =>
+      job.gone === undefined && !isLost(job, group) ? [this.#soon(() => clients.renew(lease))] : [];
+    const replace = (): Promise<void> => this.#produce(job, { replace: job.jobId !== undefined });
+    await clients.step(
+      stage.chance(0.75)
+        ? clients.change("cancel", group, this.#referenceTo(job), stage.chance(0.2))
+        : replace(),
+      ...renewals(),
+    );
+    await clients.step(
+      stage.chance(0.5)
+        ? replace()
+        : this.#produce(job, { key: job.key, partition: job.partition }),
+    );
+    await clients.step(clients.poll(group, 2), ...renewals());
+    if (stage.chance(0.15)) {
+      await clients.step(this.#remove(job, group));
+      await this.#finishErasures();
+    }
+    await clients.step(
+      clients.report(lease, stage.pick("done", "done", "fail", "reject")),
+      ...this.#calls(stage.below(2), other, group),
+    );
+    await this.#audit([job]);
+  }
+
+  /** One tenant's backlog precedes the jobs of the others. */
+  async #shareAmongTenants(): Promise<void> {
+    const { clients } = this;
+    await this.#finishLeases(clients.owner);
+    if (clients.model.filter(isUnfinished).length >= 2 * BACKLOG_JOBS) return;
+    for (const tenants of [
+      ["a", "a", "a"],
+      ["b", "b", undefined],
+    ]) {
+      await clients.step(
+        ...tenants.map((tenant) =>
+          this.#produce(undefined, {
+            ...AT_ONCE,
+            partition: HIGH,
+            jobId: `own${this.#serial + 1}`,
+            tenant,
+          }),
+        ),
+      );
+    }
+    for (let turn = 0; turn < TURNS; turn++) await this.#handleOne(clients.owner, "done");
+    await clients.step(clients.poll(otherThan(clients.owner), TURNS));
+    await this.#finishLeases(otherThan(clients.owner));
   }
 
   /** Two jobs die and are redriven one after the other, between new jobs. Some of their ids are reused before that. */
@@ -391,7 +463,8 @@ export class Workload {
     if (lease === undefined || draw < 70) return clients.poll(group, stage.pick(1, 1, 2));
     // A new leader cannot always tell a postponed job with earlier failures from a retrying one.
     const setback = stage.pick("reject", "reject", "fail", lease.attempt > 1 ? "fail" : "postpone");
-    return clients.report(lease, stage.chance(0.65) ? "done" : setback);
+    const wouldWait = this.#lacksRoomForOutputs && isInQueue(clients.setup, lease.group);
+    return clients.report(lease, stage.chance(0.65) && !wouldWait ? "done" : setback);
   }
 
   #changePending(other: Job, group: Group): Promise<void> {
@@ -417,9 +490,13 @@ export class Workload {
       jobId: hasId ? (rival?.jobId ?? `id${stage.below(IDS)}`) : undefined,
       dedupeId: !hasId && stage.chance(0.4) ? `d${serial >> 4}` : undefined,
       delayMs: stage.chance(0.3) ? delayMs : undefined,
+      tenant: clients.hasOutcomes ? stage.pick(...TENANTS) : undefined,
+      replace: (hasId && stage.chance(0.15)) || undefined,
       ...given,
     };
-    return clients.produce(order);
+    // Until the cursor finds such a job, the leader knows neither its tenant nor its key.
+    const isUnannounced = order.tenant !== undefined && order.jobId === undefined;
+    return clients.produce(isUnannounced ? { ...order, key: undefined } : order);
   }
 
   async #retryProduce(): Promise<void> {
@@ -469,7 +546,7 @@ export class Workload {
   async #joinAsQueue(job: Job): Promise<void> {
     const { clients } = this;
     const group = otherThan(clients.owner);
-    if (!this.#canHandOver(group)) return;
+    if (clients.hasOutcomes || !this.#canHandOver(group)) return;
     await this.#maybeFillDisks();
     await clients.step(
       clients.joinAsQueue(group),
@@ -506,7 +583,7 @@ export class Workload {
   async #letExpire(group: Group): Promise<void> {
     const { clients } = this;
     const stage = this.#stage;
-    const lease = await clients.letExpire(group);
+    const lease = await clients.letExpire(group, stage.chance(0.3));
     const job = jobOf(clients.model, lease?.serial ?? -1);
     if (lease === undefined || job === undefined) return;
     await this.#audit([job]);
