@@ -133,6 +133,18 @@ describe("outcomes", () => {
       assert.equal(await endings(rig), "3 cancelled");
     }));
 
+  test("a bulk cancellation of delayed jobs that fails before its count reports them", () =>
+    withOutcomes(async (rig) => {
+      await addJob(rig, "later", { delayMs: 1_000 });
+      const jobs = await rig.consumers.jobs();
+      const controller = new AbortController();
+      const { totals } = await groupOf(rig);
+      const cancelling = jobs.cancelAll(KEY, "delayed", { ...CALLER, signal: controller.signal });
+      await rig.until(() => totals.cancelled === 1);
+      controller.abort();
+      await assert.rejects(cancelling, { notAppended: false, message: /at least 1 jobs/ });
+    }));
+
   for (const [what, result] of [
     ["not JSON", '1,"state":"dead"'],
     ["too large", `"${"x".repeat(960 * 1024)}"`],
