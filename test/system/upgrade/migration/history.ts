@@ -50,6 +50,8 @@ export interface Group {
   readonly interrupted: Set<number>;
   /** Those that were leased from their dead letters. */
   readonly restarted: Set<number>;
+  /** Those whose success the server has accepted. */
+  readonly succeeded: Set<number>;
   /** In the order of the calls. */
   readonly redrives: Redrive[];
   /** The dead letters below this offset were deleted. */
@@ -93,6 +95,7 @@ export class History {
       leases: [],
       restarted: new Set(),
       interrupted: new Set(),
+      succeeded: new Set(),
       redrives: [],
       lowestLetter: 0,
     }));
@@ -187,6 +190,9 @@ export class History {
     this.#note(outcome, group.name, number, result.delay_ms, refused.length);
     if (refused.length > 0) return;
     if (waits) group.interrupted.add(number);
+    for (const record of outcome === "done" ? records : records.slice(0, at)) {
+      group.succeeded.add(numberOf(record));
+    }
     // The job is active until its dead letter is written. `#redrive` would take a late letter for a copy.
     const topic = server.client.topic(this.topic, { partition: "all" });
     const job = this.jobs[number];

@@ -104,8 +104,11 @@ export function differences(
         continue;
       }
       // An erased job loses its row.
-      const isErased = history.erased.has(`${before.partition}:${before.offset}`);
-      if (isErased && after.state === "unknown") continue;
+      const erased = history.erased.get(`${before.partition}:${before.offset}`);
+      if (erased !== undefined && after.state === "unknown") continue;
+      // Behind a retry, the release needs a record's key to tell that its job has finished.
+      const hasSucceeded = erased !== undefined && group.succeeded.has(erased);
+      if (hasSucceeded && before.state === "unknown" && after.state === "finished") continue;
       // The release forgets earlier outcomes when it passes a missing record, and this version does not.
       const isDrained = Object.values(counts).every((count) => count === 0);
       if (isDrained && before.state === "unknown" && after.state === "finished") continue;
