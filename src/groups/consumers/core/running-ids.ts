@@ -179,7 +179,9 @@ function readRestored(
         return "unknown";
       }
       if (found.kind === "gone") {
-        if (records.isCompacted !== true && holeAt(records, offset, "front").isGap) continue;
+        // The record of a diverted job is hidden, so its offset always looks like a gap.
+        const mayBeGap = records.isCompacted !== true && !lane.isHeld;
+        if (mayBeGap && holeAt(records, offset, "front").isGap) continue;
         gone.set(lane, offset);
         break;
       }

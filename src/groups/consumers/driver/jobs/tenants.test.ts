@@ -67,6 +67,22 @@ async function countsOf(rig: Rig, tenant?: string): Promise<string> {
 const keyed = (key: string) => ({ record: { key: bytes(key), value: bytes("job") } });
 
 describe("tenants take turns", () => {
+  testQueue("an erased job that still runs keeps its id under a new leader", async (rig) => {
+    // While this job runs, the next one stays hidden from the cursor.
+    await addJob(rig, "earlier");
+    await leaseJobs(rig, 1);
+    await addJob(rig, "job", { tenant: "a" });
+    const running = await leaseJobs(rig, 1);
+    const topicId = rig.topics.named(KEY.topic)?.id ?? 0;
+    await rig.replica.eraser.eraseAll([{ topicId, partition: 0, from: 1, to: 2 }]);
+    await rig.consumers.settle();
+    await rig.failOver();
+    assert.ok(!(await addJob(rig, "job")).duplicate);
+    assert.equal(idsOf(await leaseJobs(rig, 1)), "");
+    await rig.report(...running.map((lease) => resultOf(lease)));
+    assert.equal(idsOf(await leaseJobs(rig, 1)), "job");
+  });
+
   testQueue("and the jobs without a tenant count as one", async (rig) => {
     await addJobs(rig, "a", 4, { tenant: "a" });
     await addJobs(rig, "n", 3);
