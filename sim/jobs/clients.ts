@@ -193,6 +193,7 @@ export class Clients {
     if (first !== undefined) {
       const isShown = (job: Job): boolean =>
         isUnfinished(job) ||
+        GROUPS.some((group) => job.in[group].state === "active") ||
         !outcomes.isSettled([job]) ||
         first.text.includes(`"serial":${job.serial},`) ||
         first.text.includes(`"jobId":"${job.jobId}"`) ||

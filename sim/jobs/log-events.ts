@@ -31,6 +31,7 @@ import { UNPLACED, withIdFreed } from "./rules.ts";
 type Place = number | "delayed" | Group;
 
 type Location = Pick<Job, "stage" | "offset" | "index" | "dueAtMs">;
+type IsErased = (position: Pick<StoredOutcome, "partition" | "offset">) => boolean;
 type Has = (offset?: number) => boolean;
 
 export class LogEvents {
@@ -123,6 +124,14 @@ export class LogEvents {
     return outcomesTopicOf({ topic: this.topic, name: this.setup.owner });
   }
 
+  #erasedBeforeStep(): IsErased {
+    const ranges = this.#erased.filter(({ take }) => take < this.#takes);
+    return ({ partition, offset = -1 }) =>
+      ranges.some(
+        (each) => each.partition === partition && each.from <= offset && offset < each.to,
+      );
+  }
+
   /** Returns the results of the finished jobs. */
   #outcomes(batch: Uint8Array): unknown[] {
     return decodeBatch(batch).flatMap(({ offset: at, key, value, headers }) => {
@@ -138,13 +147,7 @@ export class LogEvents {
       // An erasure finds an outcome by its key or by these headers, and covers those that are written while it runs.
       const isErasable =
         header("partition") === partition?.toString() && header("offset") === offset?.toString();
-      const isTooLate = this.#erased.some(
-        ({ from, to, ...each }) =>
-          each.take < this.#takes &&
-          each.partition === partition &&
-          from <= (offset ?? -1) &&
-          (offset ?? -1) < to,
-      );
+      const isTooLate = this.#erasedBeforeStep()(outcome);
       const isAnonymous = [outcome.key, outcome.id, outcome.tenant, offset, result].every(
         (each) => each === undefined,
       );
@@ -167,11 +170,12 @@ export class LogEvents {
       if (headers.length === 0 || !position.startsWith(prefix)) continue;
       const order = orderIn(value);
       const text = `${JSON.stringify(order)} is copied`;
+      const isErasedBefore = this.#erasedBeforeStep();
       this.#events.push({
         rule: "J6",
         text,
         index: this.index,
-        apply: (model) => copied(model, order),
+        apply: (model) => copied(model, order, isErasedBefore),
       });
     }
   }
@@ -259,10 +263,11 @@ function released(model: Model, { serial }: Order, offset: number, index: number
   return [withJob(model, { ...job, stage: "appended", offset, index, gone: undefined })];
 }
 
-function copied(model: Model, { serial }: Order): Model[] {
+function copied(model: Model, { serial }: Order, isErasedBefore: IsErased): Model[] {
   const job = jobOf(model, serial);
-  // A copy that is in flight outlives an operator's deletion of its record. The server ends such jobs afterwards.
-  const stored = job?.gone === "deleted" ? { ...job, gone: undefined } : job;
+  // A copy that is in flight outlives an operator's deletion or erasure. The server removes it afterwards.
+  const stored =
+    job?.gone !== undefined && !isErasedBefore(job) ? { ...job, gone: undefined } : job;
   const groups = GROUPS.filter((group) => stored !== undefined && isHeld(stored, group));
   if (job === undefined || groups.length === 0) return [];
   const marked = groups.reduce(
