@@ -362,8 +362,9 @@ export function replay(group: Group, row: number): void {
   restate(group, row, rows.has(row, field.HAS_NAME) ? "queued" : "free", context.wallMs);
 }
 
-/** Frees a row that is not held. */
+/** Frees a row that is not held, unless `end` has just done that. */
 export function evict(group: Group, row: number): void {
+  if (group.rows.stateOf(row) === "free") return;
   assert(!isHeld(group.rows.stateOf(row)), "a held job keeps its row");
   keepOutcome(group, row);
   free(group, row);
@@ -518,6 +519,7 @@ function restate(
   attempts?: Attempts,
 ): void {
   const { rows, context } = group;
+  assert(rows.stateOf(row) !== "free", "a row is freed once");
   if (state === "free") indexAll(group, row, -1);
   else indexState(group, row, -1);
   if (state === "free") context.table.unplaced.delete(row);
