@@ -317,6 +317,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "cancelled-job-keeps-outputs": { rule: "AssertionError: the transition starts from the state of the job", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
   "renewal-frees-cancelled-job": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 2, replicas: 3 },
   "replace-cancels-running-job": { rule: "J7", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
+  "totals-miss-deaths": { rule: "J12", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
   "tenant-keeps-turn": { rule: "J11", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
   "tenant-exceeds-limit": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
   "rows-outlive-queue": { rule: "AssertionError: a group's rows are freed with it", by: "sim", subject: "deletions", minutes: 0.2, seed: 1, replicas: 3 },

@@ -195,6 +195,13 @@ export const JOB_BUGS: readonly Mistake[] = [
     why: "`replace` discards the result of a running job",
   },
   {
+    name: "totals-miss-deaths",
+    file: "src/groups/consumers/core/table/transitions.ts",
+    find: 'group.countEnded("dead", 1);',
+    replace: "",
+    why: "`stats` reports no dead jobs",
+  },
+  {
     name: "tenant-keeps-turn",
     file: "src/groups/consumers/core/turns.ts",
     find: "turns.push(turn);\n      const lane",
