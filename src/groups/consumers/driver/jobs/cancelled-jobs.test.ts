@@ -32,20 +32,6 @@ async function reasonFor(
 }
 
 describe("a running job that is cancelled", () => {
-  test("frees its row once if it is erased during a retry", () =>
-    withRig(async (rig) => {
-      await addJob(rig, "job");
-      await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: 0 }));
-      const lease = await rig.leaseOne();
-      assert.ok(await cancelId(rig, "job"));
-      const topicId = rig.topics.named(KEY.topic)?.id ?? 0;
-      await rig.replica.eraser.eraseAll([{ topicId, partition: 0, from: 0, to: 1 }]);
-      await rig.consumers.settle();
-      await rig.report(resultOf(lease));
-      await rig.consumers.settle();
-      assert.equal((await groupOf(rig)).rowCount, 0);
-    }));
-
   for (const tenant of [undefined, "a"]) {
     for (const outcome of ["done", "fail", "reject", "release"] as const) {
       test(`keeps its id and key until "${outcome}", ${tenant ? "with" : "without"} a tenant`, () =>
@@ -219,6 +205,19 @@ describe("replace", () => {
       spans.add("", spans.max);
       await assert.rejects(send(rig, [version("2")]), { code: "RESOURCE_EXHAUSTED" });
       assert.equal(await statesOf(rig), "waiting");
+    }));
+
+  test("frees the row of a running job once, if that is erased and then fails", () =>
+    withRig(async (rig) => {
+      await send(rig, [version("1")]);
+      const lease = await rig.leaseOne();
+      await send(rig, [version("2")]);
+      const topicId = rig.topics.named(KEY.topic)?.id ?? 0;
+      await rig.replica.eraser.eraseAll([{ topicId, partition: 0, from: 0, to: 1 }]);
+      await rig.consumers.settle();
+      await rig.report(resultOf(lease, "fail"));
+      await rig.consumers.settle();
+      assert.equal((await groupOf(rig)).rowCount, 1);
     }));
 
   test("a retry of the call does not replace a later version", () =>
