@@ -1,6 +1,6 @@
 /** What `jobCounts` may report, and what `cancelJobs` does to the model. */
 import type { CancellableState, JobCountsResponse } from "../../src/base/index.ts";
-import { isLost, jobOf, lettersOf, withProgress } from "./model.ts";
+import { isEnding, isLost, jobOf, lettersOf, withProgress } from "./model.ts";
 import type { Group, Job, Model } from "./model.ts";
 import { cancelled } from "./rules.ts";
 
@@ -34,7 +34,8 @@ export function counted(model: Model, group: Group, counts: JobCountsResponse): 
   const total = excess.reduce((sum, each) => sum + each);
   const doubtful = doubtfulIn(model, group);
   if (counts.dead !== lettersIn(model, group).length) return [];
-  if (Math.min(...excess) < 0 || total > doubtful.length) return [];
+  const ending = model.filter((job) => isEnding(job, group));
+  if (Math.min(...excess) < 0 || total > doubtful.length + ending.length) return [];
   if (total > 0 || doubtful.length === 0) return [model];
   const change = { isUncounted: true };
   return [model.map((job) => (doubtful.includes(job) ? withProgress(job, group, change) : job))];

@@ -15,6 +15,7 @@ import { FENCES } from "./endpoint.ts";
 import type { Event } from "./linearize.ts";
 import {
   GROUPS,
+  isEnding,
   isHeld,
   isInQueue,
   jobOf,
@@ -269,7 +270,8 @@ function copied(model: Model, { serial }: Order, isErasedBefore: IsErased): Mode
   const stored =
     job?.gone !== undefined && !isErasedBefore(job) ? { ...job, gone: undefined } : job;
   const groups = GROUPS.filter((group) => stored !== undefined && isHeld(stored, group));
-  if (job === undefined || groups.length === 0) return [];
+  if (job === undefined) return [];
+  if (groups.length === 0) return isEnding(job, job.owner) ? [model] : [];
   const marked = groups.reduce(
     (each, group) => withProgress(each, group, { copy: each.in[group].copy ?? "possible" }),
     job,

@@ -74,6 +74,8 @@ export interface Progress {
   readonly leasedFrom?: Progress["state"];
   /** The outcome that the log has yet to show. With `finished`, the job is still active, but has no lease. */
   readonly owes?: "finished" | "dead" | "cancelled" | undefined;
+  /** It was cancelled by a mark. See `isEnding`. */
+  readonly wasMarked?: boolean;
   /** Its cancellation needs no outcome of its own. */
   readonly mayBeInSummary?: boolean | undefined;
   /** What its latest successful attempt has returned. */
@@ -170,6 +172,18 @@ export function isMarked({ isCancelling, isReplaced }: Progress): boolean {
   return isCancelling === true || isReplaced === true;
 }
 
+/** A job that was replaced, or cancelled while it ran, ends with its outcome. That waits for the read of its record. */
+export function isEnding(job: Job, group: Group): boolean {
+  const { owes, wasMarked = false } = job.in[group];
+  return (
+    wasMarked &&
+    owes === "cancelled" &&
+    job.stage === "appended" &&
+    job.gone === undefined &&
+    !isLost(job, group)
+  );
+}
+
 export function isLeased(job: Job, group: Group): boolean {
   const { state, owes } = job.in[group];
   return state === "active" && owes === undefined;
@@ -257,6 +271,7 @@ export function lettersOf(job: Job, group: Group): readonly number[] {
 export function statesOf(job: Job | undefined, group: Group): JobReport["state"][] {
   if (job === undefined) return ["unknown"];
   const own = ownStatesOf(job, group);
+  if (isEnding(job, group)) return [...own, "waiting", "retrying"];
   const { inherited } = job.in[group];
   if (inherited === undefined) return own;
   return [...own, inherited === "skipped" ? "cancelled" : inherited];

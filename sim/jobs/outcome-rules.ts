@@ -29,7 +29,7 @@ export function recorded(model: Model, outcome: Outcome): Model[] {
   return model.flatMap((job) => {
     const { owner } = job;
     const progress = job.in[owner];
-    const isMeant = count === undefined ? describes(outcome, job) : count === 1 && job.gone;
+    const isMeant = count === undefined ? describes(outcome, job) : count === 1 && lacksRecord(job);
     if (!isMeant || progress.owes !== state) return [];
     const settled = withProgress(job, owner, { owes: undefined, mayBeInSummary: undefined });
     if (state !== "finished") return [withJob(model, settled)];
@@ -57,9 +57,12 @@ function describes({ id, key, tenant, partition, offset }: Outcome, job: Job): b
 export function isSettled(model: Model): boolean {
   return model.every((job) => {
     const { owes, mayBeInSummary = false } = job.in[job.owner];
-    const isGone = job.gone !== undefined || isLost(job, job.owner);
-    return owes === undefined || (owes === "cancelled" && (mayBeInSummary || isGone));
+    return owes === undefined || (owes === "cancelled" && (mayBeInSummary || lacksRecord(job)));
   });
+}
+
+function lacksRecord(job: Job): boolean {
+  return job.gone !== undefined || isLost(job, job.owner);
 }
 
 export function withoutOutcomes(model: Model, has: (offset?: number) => boolean): Model {

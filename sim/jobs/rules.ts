@@ -9,6 +9,7 @@ import { isDelayReceipt } from "../../src/groups/consumers/driver/index.ts";
 import {
   hasEnded,
   holdersOf,
+  isEnding,
   isInCopy,
   isInQueue,
   isLeased,
@@ -98,6 +99,7 @@ export function allowsReport(
   const { state, partition, offset, nextAttemptAtMs = 0 } = report;
   if (!statesOf(job, group).includes(state)) return false;
   if (job === undefined || state === "unknown") return true;
+  if (isEnding(job, group)) return partition === job.partition && offset === job.offset;
   if (job.stage === "cancelled") return report.noPosition === true;
   if (state === "cancelled" && !allowsReason(job, group, report.error)) return false;
   const { letter, isLetterGone, isAsleep = false } = job.in[group];
@@ -141,11 +143,11 @@ export function cancelled(job: Job, group: Group): Job | undefined {
   if (isLeased(job, group)) {
     return withProgress(job, group, { isCancelling: true });
   }
-  return isQueued(job, group) ? stopped(job, group) : undefined;
+  return isQueued(job, group) ? stopped(job, group, false) : undefined;
 }
 
 /** The job ends as cancelled. A delayed one does so in all groups. */
-function stopped(job: Job, group: Group): Job {
+function stopped(job: Job, group: Group, wasMarked = true): Job {
   const progress: Progress = { state: "cancelled", isAsleep: false, ...UNPLACED };
   const isAppended = job.stage === "appended";
   const after: Job = isAppended
@@ -153,7 +155,11 @@ function stopped(job: Job, group: Group): Job {
     : { ...job, stage: "cancelled", in: { key: progress, none: progress } };
   const counting = isAppended ? group : job.owner;
   if (!isInQueue(job, counting)) return after;
-  const owing = withProgress(after, counting, { owes: "cancelled", mayBeInSummary: !isAppended });
+  const owing = withProgress(after, counting, {
+    owes: "cancelled",
+    mayBeInSummary: !isAppended,
+    wasMarked,
+  });
   return withEnding(owing, counting, "cancelled");
 }
 
