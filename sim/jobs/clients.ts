@@ -825,16 +825,24 @@ export class Clients {
       { lease, offset, outcome: "done" as const, result: JSON.stringify(result), outputs },
     ];
     const request = { ...workRequest(group, this.topic), results };
-    const { refused } = await this.#work(request);
+    // The response to a repeated call cannot show that the first result has waited, if the job has ended since.
+    let mayHaveWaited = false as boolean;
+    await this.endpoint.surely(async ({ consumers, replica }) => {
+      const isFull = replica.appends.admission.room().diskRejection("outputs") !== undefined;
+      const { refused } = await consumers.work(request, CALLER).catch((caught: unknown) => {
+        mayHaveWaited ||= isFull;
+        throw caught;
+      });
+      mayHaveWaited ||= refused.some(({ error }) => error.details["reason"] !== JOB_CANCELLED);
+    });
     this.#write("J2", ["done", { serial, group }, result], (model) =>
       rule(model, group, serial, rules.succeeded(result)),
     );
-    const [rejection] = refused;
-    if (rejection === undefined || rejection.error.details["reason"] === JOB_CANCELLED) return;
+    if (!mayHaveWaited) return;
     this.#stage.count("waitingResults");
     this.#tenantTurns.forget();
     await this.#until("a result waits", ({ deferred }) => deferred.first === undefined);
-    this.#write("J2", ["the result may be lost", result, rejection.error.message], (model) =>
+    this.#write("J2", ["the result may be lost", result], (model) =>
       rules.withoutResult(model, group, serial, result),
     );
   }
