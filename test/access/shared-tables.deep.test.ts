@@ -293,7 +293,10 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
 /** The calls that store spans. Each takes 100 of them, which cannot be merged while their jobs are unfinished. */
 const SPANS: Readonly<Record<string, (group: Group) => void>> = {
   cancellations: ({ partitions: [source = assert.fail()] }) => {
-    for (let offset = 0; offset < 200; offset += 2) cancel(source, offset, undefined);
+    for (let offset = 0; offset < 200; offset += 2) {
+      checkRoomToCancel(source, offset);
+      cancel(source, offset, undefined);
+    }
   },
   discards: (group) => {
     const discard = times(100, (at) => ({ from: 2 * at, to: 2 * at + 1 }));
