@@ -45,7 +45,7 @@ import { Turns, withPlaces } from "./order-rules.ts";
 import * as outcomes from "./outcome-rules.ts";
 import { recreated, withOwner } from "./owner-rules.ts";
 import * as rare from "./rare-states.ts";
-import { readsOf } from "./reads.ts";
+import { hasLaneAside, readsOf } from "./reads.ts";
 import * as rules from "./rules.ts";
 import { type Reference, SLEEP_MS } from "./rules.ts";
 import { hasJobAfterTurn, TenantTurns } from "./tenant-rules.ts";
@@ -520,6 +520,8 @@ export class Clients {
       const { started, failed } = readsOf(served, this.topic, group);
       // A read that has failed is repeated only seconds later.
       isReading = started > ended || failed > 0;
+      // Without any damage, a read from the object store can fail too.
+      if (failed > 0 && stored !== undefined && hasLaneAside(stored)) isIntact = false;
       if (attempts > 1 && failed > 0) {
         // A repeated poll omits a lease whose record it cannot read. Here that lease would never expire.
         const grants = (await consumers.jobs()).groupOf(request)?.grants.values() ?? [];

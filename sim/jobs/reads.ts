@@ -1,5 +1,6 @@
 /** Watches a server's reads of records. Some results may differ while a read is running, or after one has failed. */
 import { deadTopicOf, HELD_TOPIC } from "../../src/base/index.ts";
+import type { Group } from "../../src/groups/consumers/core/index.ts";
 import type { Served } from "../queues/server.ts";
 
 interface Reads {
@@ -24,6 +25,13 @@ export function readsOf({ topics }: Served, topic: string, group: string): Reads
     }
   }
   return sum;
+}
+
+/** Whether a lane waits to repeat the read of its first record. */
+export function hasLaneAside({ sources }: Group): boolean {
+  return sources.some(({ lanes }) =>
+    [...lanes.values()].some(({ list, lease }) => list === undefined && lease === undefined),
+  );
 }
 
 function watch(reader: NonNullable<ReturnType<Served["topics"]["partition"]>>): Reads {

@@ -6,8 +6,8 @@
  * - J2: lookups and lists report the model's state, also after a restore.
  * - J3: the calls about one job change exactly the job that they should. A cancelled delayed job is never appended.
  *   A cancelled running job cannot renew its lease, and ends with it.
- * - J4: a leased job is due and has not ended, its key and its id are free, and its tenant has room. Unless the leader's disk has been
- *   damaged, no ready job is more urgent, and redriven jobs keep their place (`order-rules.ts`).
+ * - J4: a leased job is due and has not ended, its key and its id are free, and its tenant has room. Unless the
+ *   leader cannot read a record or add a row, no ready job is more urgent, and redriven jobs keep their place (`order-rules.ts`).
  * - J5: after the faults, every call gets a response, and every job ends.
  * - J6: only held jobs are copied. Under all rules, such a job outlives the retention of its record.
  * - J7: `jobCounts` is exact, apart from missing records. `cancelJobs` stops the jobs in its state, no later one, and
