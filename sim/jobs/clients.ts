@@ -336,7 +336,10 @@ export class Clients {
     for (const [state, count] of Object.entries(counts)) {
       this.#count({ [`counted.${state}`]: count > 0 });
     }
-    this.#write("J7", ["jobCounts", group, counts], (model) => bulk.counted(model, group, counts));
+    const before = this.model;
+    this.#write("J7", ["jobCounts", group, counts], (model) =>
+      bulk.counted(model, group, counts, before),
+    );
   }
 
   /** Takes a step of its own, in which the leader may still end lost jobs and write dead letters. */

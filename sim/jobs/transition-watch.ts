@@ -1,4 +1,5 @@
 /** Reports the engine's row transitions, if the simulator was loaded with `watchedSource`. */
+import type { Group } from "../../src/groups/consumers/core/index.ts";
 
 type Transition = (...args: unknown[]) => unknown;
 
@@ -28,14 +29,20 @@ export function watchedSource(source: string, self: string): string {
   return [`import { watched } from "${self}";`, source, ...wrapped].join("\n");
 }
 
+/** `divertEarly` leaves the mark to its caller. */
+function stateIn([group, row]: unknown[]): string {
+  return (group as Group).rows.stateOf(row as number);
+}
+
 /** A call counts only if it has changed a row. */
 export function watched(name: string, transition: Transition): Transition {
   return (...args) => {
     const before = marks;
+    const state = name === "divertEarly" && stateIn(args);
     const result = transition(...args);
     if (name === "mark") {
       marks += 1;
-    } else if (marks > before) {
+    } else if (marks > before || (state && state !== stateIn(args))) {
       listener?.(name);
       const at = STATE_ARGUMENTS[name];
       if (at !== undefined) listener?.(`${name}.${String(args[at])}`);
