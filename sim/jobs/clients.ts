@@ -794,8 +794,12 @@ export class Clients {
     await this.endpoint.surely(async ({ consumers }) => {
       const table = await consumers.loaded();
       const jobs = await consumers.jobs();
-      const isWanted = (group: Group): boolean =>
-        jobs.groupOf({ group, topic: this.topic })?.wanted.rangeCount !== 0;
+      const isWanted = (group: Group): boolean => {
+        const stored = jobs.groupOf({ group, topic: this.topic });
+        // Above the topic's share, a letter stays wanted until this workload ends other jobs.
+        if (stored && !this.#stage.isStormy && !hasRoomForRows(stored, 1)) return false;
+        return stored?.wanted.rangeCount !== 0;
+      };
       if (!(await table.whenCommitted(() => groups.some(isWanted)))) return;
       this.#stage.count("slowRedrives");
       throw new ProglogError("UNAVAILABLE", "a redriven job has not joined the queue");
