@@ -12,7 +12,7 @@ import * as replicaLimits from "../../src/cluster/replica/limits.ts";
 import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
 import { Writer } from "../../src/cluster/replica/testing/sharing.ts";
 import { withReplica } from "../../src/cluster/replica/testing/sole-voter.ts";
-import { cancel } from "../../src/groups/consumers/core/cancel.ts";
+import { cancel, checkRoomToCancel } from "../../src/groups/consumers/core/cancel.ts";
 import { Dispatcher } from "../../src/groups/consumers/core/dispatcher.ts";
 import * as consumerLimits from "../../src/groups/consumers/core/limits.ts";
 import { settleLetters } from "../../src/groups/consumers/core/redrive.ts";
