@@ -82,8 +82,8 @@ const TARGET_STATES = [
 ];
 /** These store a record, which a full disk rejects. */
 const NEED_ROOM = ["append", "delay", "storeCopy", "storeOutcome", "divertEarly"];
-/** Only a schedule with a tenant needs it, and the storms have no schedules. */
-const UNREACHED = "appendForTenant";
+/** Only schedules and the migration need these, and the storms have neither. */
+const UNREACHED = ["appendForTenant", "endUndated"];
 const SEEDS_MAX = 40;
 
 test("the storms of jobs reach every rare state, and every transition with and without room on the disk", async (t) => {
@@ -92,7 +92,7 @@ test("the storms of jobs reach every rare state, and every transition with and w
   const load = loaderWith(new Map([[TRANSITIONS_FILE, watchedSource(source, watch)]]));
   const { run } = load(join(ROOT, "sim/run.ts")) as typeof simulator;
   const transitions = [...transitionsIn(source), ...TARGET_STATES].filter(
-    (name) => name !== UNREACHED,
+    (name) => !UNREACHED.includes(name),
   );
   let missing = [
     ...RARE_STATES,
