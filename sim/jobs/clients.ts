@@ -17,7 +17,6 @@ import type {
   WorkResponse,
   WorkResult,
 } from "../../src/base/index.ts";
-import { requestOf } from "../queues/clients.ts";
 import { CLOCK_SKEW_MS } from "../queues/ledger.ts";
 import type { Stage } from "../queues/stage.ts";
 import {
@@ -40,7 +39,7 @@ import {
   orderIn,
   statesOf,
 } from "./model.ts";
-import type { Group, Job, Model, Order, Progress, Setup } from "./model.ts";
+import type { Group, Job, Model, Order, Setup } from "./model.ts";
 import { Turns, withPlaces } from "./order-rules.ts";
 import * as outcomes from "./outcome-rules.ts";
 import { recreated, withOwner } from "./owner-rules.ts";
@@ -49,6 +48,7 @@ import { hasLaneAside, readsOf } from "./reads.ts";
 import * as rules from "./rules.ts";
 import { type Reference, SLEEP_MS } from "./rules.ts";
 import { hasJobAfterTurn, TenantTurns } from "./tenant-rules.ts";
+import { LEASE_MS, type Outcome, OUTCOMES, queueSettings, workRequest } from "./work.ts";
 
 export const PLAIN = "plain";
 export const PRIORITIZED = "prioritized";
@@ -57,26 +57,9 @@ export const CALLER = {
   mayReadLetters: (): boolean => true,
   rejection: (): undefined => undefined,
 };
-/** Longer than any run. */
-const LEASE_MS = 3_600_000;
 /** The shortest that a worker may ask for. */
 const SHORT_LEASE_MS = 1_000;
 const EXPIRY_CHECK_MS = 300;
-
-type Outcome = "done" | "reject" | "fail" | "postpone";
-
-const OUTCOMES: Record<Outcome, [Pick<WorkResult, "outcome" | "delayMs">, Progress]> = {
-  done: [{ outcome: "done" }, { state: "finished", ...rules.UNPLACED }],
-  reject: [{ outcome: "reject" }, { state: "rejected" }],
-  fail: [
-    { outcome: "fail", delayMs: SLEEP_MS },
-    { state: "retrying", isAsleep: true, wasHeld: true },
-  ],
-  postpone: [
-    { outcome: "release", delayMs: SLEEP_MS },
-    { state: "waiting", isAsleep: true, wasHeld: true },
-  ],
-};
 
 export interface Lease extends Pick<WorkResult, "lease" | "offset"> {
   readonly group: Group;
@@ -87,23 +70,6 @@ export interface Lease extends Pick<WorkResult, "lease" | "offset"> {
 export interface Unanswered {
   readonly order: Order;
   readonly sentAtMs: number;
-}
-
-export function workRequest(
-  group: Group,
-  topic: string,
-  settings?: WorkRequest["settings"],
-): WorkRequest {
-  return {
-    ...requestOf(group, topic),
-    settings: { leaseMs: LEASE_MS, order: group, attempts: 1_000, ...settings },
-  };
-}
-
-/** The settings that make the owner a queue's group, if the setup says so. */
-export function queueSettings(setup: Setup, group: Group): WorkRequest["settings"] {
-  const { tenantConcurrency } = setup;
-  return isInQueue(setup, group) ? { queue: true, outcomes: true, tenantConcurrency } : {};
 }
 
 export class Clients {

@@ -34,13 +34,14 @@ import { Stage } from "../queues/stage.ts";
 import { STALL_SIZES } from "../queues/stalls.ts";
 import { finale } from "../replica/finale.ts";
 import { startStorageFaults } from "../replica/storage-faults.ts";
-import { CALLER, Clients, PLAIN, PRIORITIZED, queueSettings, workRequest } from "./clients.ts";
+import { CALLER, Clients, PLAIN, PRIORITIZED } from "./clients.ts";
 import { CROWD, Crowd } from "./crowd.ts";
 import { Disks, RESERVE_BYTES } from "./disks.ts";
 import { Endpoint, FENCES } from "./endpoint.ts";
 import { LogEvents } from "./log-events.ts";
 import { GROUPS, isUnfinished } from "./model.ts";
 import { onTransition } from "./transition-watch.ts";
+import { queueSettings, workRequest } from "./work.ts";
 import { Workload } from "./workload.ts";
 
 const LINES_SHOWN = 120;
