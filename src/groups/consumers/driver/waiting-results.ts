@@ -6,7 +6,7 @@
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
  * about it is stored: after a leader change, the record is simply redelivered.
  */
-import { NO_ROOM, outcomesTopicOf, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
+import { NO_ROOM, ProglogError, Shares, recordSize, waitsForWorkers } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
 import { finish, isStopped, requeue, rowsFinishedBy, transitions } from "#groups/consumers/core";
 import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
@@ -269,10 +269,10 @@ export class WaitingResults {
 
 /** The topics to which a result with these outputs adds records. A cancellation adds none. */
 export function targetsOf(group: Group, outputs: readonly WorkOutput[]): string[] {
-  const topics = new Set<string>();
-  if (group.outcomesTopicId !== 0) topics.add(outcomesTopicOf(group));
-  for (const { topic, delay } of outputs) if (delay?.cancel !== true) topics.add(topic);
-  return [...topics];
+  const topics = group.outcomesTopicId === 0 ? [] : [group.outcomesTopic];
+  if (outputs.length === 0) return topics;
+  for (const { topic, delay } of outputs) if (delay?.cancel !== true) topics.push(topic);
+  return [...new Set(topics)];
 }
 
 /** Tells a worker that its result is not committed yet, and that its lease has ended. */

@@ -3,7 +3,7 @@
  * outcome of their own are counted in `Totals.unreported`, and then in one summary.
  */
 import { createHash } from "node:crypto";
-import { outcomesTopicOf } from "#base";
+
 import type { RecordHeader, RecordInput, StoredOutcome } from "#base";
 import { field, isUnfinished, positionOf, transitions } from "#groups/consumers/core";
 import type { Context, Group } from "#groups/consumers/core";
@@ -52,7 +52,7 @@ export function outcomeBytes({ job, result = "" }: Ending): number {
 
 export function outcomesOf(topics: Topics, group: Group): PartitionReader | undefined {
   if (group.outcomesTopicId === 0) return undefined;
-  const log = topics.partition({ topic: outcomesTopicOf(group), partition: 0 });
+  const log = topics.partition({ topic: group.outcomesTopic, partition: 0 });
   return log?.topicId === group.outcomesTopicId ? log : undefined;
 }
 
@@ -189,9 +189,7 @@ export class Outcomes {
 
   /** Whether the entry may append to the group's topic. A deletion that is in flight can still fail. */
   #isOpen(entry: Attachments, group: Group): boolean {
-    const topic =
-      group.outcomesTopicId === 0 ? undefined : this.#topics.withId(group.outcomesTopicId)?.name;
-    return topic === undefined || entry.isOpen(topic);
+    return group.outcomesTopicId === 0 || entry.isOpen(group.outcomesTopic);
   }
 }
 

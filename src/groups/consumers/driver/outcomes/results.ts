@@ -1,6 +1,5 @@
 /** Prepares a worker's results for a group that stores outcomes. */
-import { ProglogError } from "#base";
-import type { WorkResult } from "#base";
+import type { ProglogError, WorkResult } from "#base";
 import { readToken } from "#groups/consumers/core";
 import type { Found, Group, Token } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
@@ -23,17 +22,18 @@ export async function prepareResults(
 ): Promise<PreparedResults> {
   const results = given.map(checked);
   const endings = new Map<WorkResult, Ending & { readonly token: Token }>();
+  const { records } = groups.use(group);
   for (const each of results) {
     const { offset, outcome, result } = each;
     const token = outcome === "done" ? readToken(group, each.lease) : undefined;
     if (token === undefined || offset < token.from || offset >= token.to) continue;
-    const { records } = groups.use(group);
+
     const found: Found | ProglogError =
       attempt(() => records.of(token.source).recordAt(offset, "front")) ??
       (await records.fetch(token.source, offset).catch(failureOf));
     // The worker repeats the call, and its result is not lost.
-    const error = "error" in found ? found.error : found;
-    if (error instanceof ProglogError && error.retryable) throw error;
+    const error = "kind" in found ? (found.kind === "unreadable" ? found.error : undefined) : found;
+    if (error?.retryable === true) throw error;
     endings.set(each, {
       job: "record" in found ? identityOf(found.record) : undefined,
       result,
