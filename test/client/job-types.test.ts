@@ -28,7 +28,6 @@ async function uses(
   (await whole.produce(JOB, { jobId: 7, priority: "high" })).partition satisfies number;
   (await whole.typed<number>().produce(1, { jobId: 7, key: "k" })).partition satisfies number;
   (await web.produce(JOB, { jobId: "a" })).duplicate satisfies boolean;
-  // oxlint-disable-next-line typescript/no-deprecated -- Programs that read the field must still compile.
   const { partition } = await topic.produce(JOB, { jobId });
   partition satisfies number | undefined;
   const delayed = await topic.produce(JOB, { jobId, delayMs: 1 });

@@ -145,8 +145,9 @@ export class Claim implements JobName {
       (this.#replaced !== undefined || (ending.size > 0 && ending.has(newestWith(owner, key))));
     if (!replaces && !hasRoomForRows(owner, count)) throw tableFull(owner, "a new jobId");
     const old = this.#replaced === undefined ? NO_ROW : rowNamed(owner, this.#replaced);
-    if (old !== NO_ROW && positionOf(owner, old) >= 0)
+    if (old !== NO_ROW && positionOf(owner, old) >= 0) {
       checkRoomToCancel(homeOf(owner, old), positionOf(owner, old));
+    }
     counts.set(owner.topicId, count);
     const job = { key, ticket, atMs, wasDelayed: stored.index !== undefined };
     added.set(this.#draftKey, job);
