@@ -69,7 +69,9 @@ export async function answersWith(agent: Agent, text: string, group: string): Pr
     const partitions = [{ partition, fetchOffset, partitionMaxBytes: 1_000_000 }];
     const { responses } = await kafka.ask(FETCH, 4, { topics: [{ topic, partitions }] });
     const { errorCode, records } = responses[0]?.partitions[0] ?? assert.fail(topic);
-    assert.equal(errorCode, 0, topic);
+    // An erasure makes the leader rewrite the consumer state, and delete its earlier records.
+    const lowest = agent.replica.topicTable.named(topic)?.partitions[partition]?.lowestOffset ?? 0;
+    assert.ok(errorCode === 0 || fetchOffset < lowest, `${topic}: error ${errorCode}`);
     look(`kafka Fetch ${topic}`, Buffer.concat([records ?? []].flat()).toString("latin1"));
   }
   const described = await kafka.ask(DESCRIBE_GROUPS, 0, { groups: [group] });

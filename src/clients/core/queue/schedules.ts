@@ -52,7 +52,9 @@ export async function setSchedule(
   const { codec, ports } = queue;
   const value = await codec.encode(data);
   const record = ports.changes.inBytes({ value, key, headers: codec.headersOf(headers) });
-  const change = { record, id, cron, everyMs, timeZone, overlap: overlap ?? "wait", tenant };
+  // The server allows overlap by default, because the schedules of plain topics do.
+  const rule = overlap === "allow" ? undefined : (overlap ?? "wait");
+  const change = { record, id, cron, everyMs, timeZone, overlap: rule, tenant };
   const [result] = await submitJobs(queue, [{ change, priority }], signal);
   return { id, nextAt: new Date((result as ScheduleResult).atMs) };
 }
