@@ -53,7 +53,7 @@ test("queues work over HTTP", async (t) => {
     assert.ok(job.includes(JSON.stringify(result)));
   });
 
-  await t.test("a dead job has its error message, also if its result is not JSON", async () => {
+  await t.test("a dead job has its error message, even if its result is not JSON", async () => {
     const queue = new HttpQueue(http, "errors");
     const failure = { outcome: "reject", error: "TypeError: no\n    at f", error_message: "no" };
     for (const [id, fields, expected] of [
