@@ -3,7 +3,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { median, paired } from "../../../bench/support/statistics.ts";
 import type { Paired } from "../../../bench/support/statistics.ts";
 import type { LimitedCluster } from "./limited-cluster.ts";
-import type { LimitedServer } from "./limited-server.ts";
 
 const SAMPLES_PER_LOAD = 120;
 /** The share of the load for which a server leads before the next one takes over. */
@@ -11,25 +10,25 @@ const TURN = 1 / 12;
 /** The heap includes the requests in progress, so even its median varies by a few percent. */
 export const GROWTH_MAX = 1.05;
 
-/** Samples each server's live heap until the load is over, and compares its end with its middle. */
+/**
+ * Samples the servers' live heaps until the load is over, and compares their end with their middle. It compares the
+ * largest heap with the largest, and so on, because an election moves the leader's tables to another server.
+ */
 export async function heapGrowthsOf(
   cluster: LimitedCluster,
   loadMs: number,
   isOver: () => boolean,
 ): Promise<Paired[]> {
-  const sampleHeap = async (server: LimitedServer): Promise<number[]> => {
-    const samplesMiB: number[] = [];
+  const samplesByRank = cluster.servers.map((): number[] => []);
+  const sample = async (): Promise<void> => {
     while (!isOver()) {
-      samplesMiB.push(await server.liveHeapMiB());
+      const heapsMiB = await Promise.all(cluster.servers.map((server) => server.liveHeapMiB()));
+      heapsMiB.sort((a, b) => a - b).forEach((heapMiB, rank) => samplesByRank[rank]?.push(heapMiB));
       await sleep(loadMs / SAMPLES_PER_LOAD);
     }
-    return samplesMiB;
   };
-  const [heaps] = await Promise.all([
-    Promise.all(cluster.servers.map(sampleHeap)),
-    leadInTurn(cluster, TURN * loadMs),
-  ]);
-  return heaps.map(growthInSecondHalf);
+  await Promise.all([sample(), leadInTurn(cluster, TURN * loadMs)]);
+  return samplesByRank.map(growthInSecondHalf);
 }
 
 /**
