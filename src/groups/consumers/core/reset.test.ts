@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { cancel } from "./cancel.ts";
+import { cancel, cancelRow } from "./cancel.ts";
 import { SPLIT_ROWS_MAX } from "./reset.ts";
 import type { Group } from "./state.ts";
 import { newestWith } from "./table/queries.ts";
@@ -210,18 +210,65 @@ test("ids that were added at different times move in less than a byte each", () 
   fixture.handOver();
 });
 
-test("the entry that takes the ids from retries does not grow beyond a limit", () => {
-  const fixture = new Fixture("none");
-  const count = SPLIT_ROWS_MAX + 8_000;
+/** Adds jobs with the ids `0`, `1` and so on, which all fail once in the fixture's group. */
+function addRetries(fixture: Fixture, count: number): void {
   for (let at = 0; at < count; at++) fixture.addJob(`${at}`);
   fixture.commit();
-  while (fixture.source.held.size < count) {
+  for (let left = count; left > 0; left -= 1_000) {
     for (const lease of fixture.lease({ maxLeases: 1_000 })) fixture.report(lease, "fail");
     fixture.commit();
   }
-  fixture.core.markQueue(createGroup(fixture, "queue"));
+  assert.equal(fixture.source.held.size, count);
+}
+
+function assertRejected(fixture: Fixture, change: () => void): void {
+  fixture.commit();
+  const owner = fixture.core.ownerOf(5);
+  assert.throws(change, { code: "RESOURCE_EXHAUSTED", message: /32769 jobs with ids/ });
+  assert.equal(fixture.core.context.changes.bytes, 0);
+  assert.ok(fixture.core.ownerOf(5) === owner && owner?.isDeleted === false);
+}
+
+test("a queue takes the ids of all retrying jobs, or of none", () => {
+  const fixture = new Fixture("none");
+  addRetries(fixture, SPLIT_ROWS_MAX + 1);
+  const queue = createGroup(fixture, "queue");
+  assertRejected(fixture, () => fixture.core.markQueue(queue));
+  cancelRow(fixture.group, fixture.source.rows.get(0) ?? NO_ROW);
+  fixture.core.markQueue(queue);
   assert.ok(fixture.commit().record.length < 90 * SPLIT_ROWS_MAX);
-  assert.equal(fixture.core.ownerOf(5)?.rowCount, SPLIT_ROWS_MAX);
+  assert.equal(fixture.core.ownerOf(5)?.rowCount, SPLIT_ROWS_MAX + 1);
+});
+
+test("an owner is not deleted or replaced while its heir has too many retrying jobs", () => {
+  const fixture = new Fixture("none");
+  const queue = createGroup(fixture, "queue");
+  fixture.core.markQueue(queue);
+  addRetries(fixture, SPLIT_ROWS_MAX + 1);
+  assertRejected(fixture, () => fixture.core.delete(queue, [0]));
+  fixture.core.setRetired(queue, true);
+  assertRejected(fixture, () => fixture.core.markQueue(fixture.group));
+  cancelRow(fixture.group, fixture.source.rows.get(0) ?? NO_ROW);
+  fixture.core.delete(queue, [0]);
+  assert.equal(statesOfIds(fixture, "01"), "cancelled retrying");
+  assert.notEqual(newestWith(fixture.group, nameOf(`${SPLIT_ROWS_MAX}`)), NO_ROW);
+});
+
+test("any number of jobs that have ended in the heir keep their ids", () => {
+  const fixture = new Fixture("none");
+  const queue = createGroup(fixture, "queue");
+  fixture.core.markQueue(queue);
+  const count = SPLIT_ROWS_MAX + 8_000;
+  addRetries(fixture, count);
+  fixture.reset([count]);
+  fixture.commit();
+  fixture.core.delete(queue, [0]);
+  assert.ok(fixture.commit().record.length < 90 * SPLIT_ROWS_MAX);
+  fixture.failOver();
+  const { group } = fixture;
+  for (let at = 0; at < count; at++) {
+    assert.equal(group.rows.stateOf(newestWith(group, nameOf(`${at}`))), "skipped");
+  }
 });
 
 test("skipped jobs do not cost a retrying job its id when the owner changes", () => {

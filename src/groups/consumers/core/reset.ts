@@ -1,5 +1,5 @@
 /** Moves a group to other offsets, and hands a topic's ids from one group to another. */
-import { assert } from "#base";
+import { assert, limitError } from "#base";
 import type { ConsumerOrder } from "#base";
 import { close } from "./held-jobs.ts";
 import { hasFinished, lowestInLanes } from "./lanes.ts";
@@ -18,6 +18,7 @@ import {
   isHeld,
   isUnfinished,
   KEY_HASH,
+  PARTITION,
 } from "./table/rows.ts";
 import type { RowState } from "./table/rows.ts";
 import {
@@ -34,7 +35,7 @@ import {
 } from "./table/transitions.ts";
 import { divertQueued } from "./turns.ts";
 
-/** A change of owner is one entry, which stores each split row whole. Further held jobs lose their ids. */
+/** A change of owner is one entry, which stores a whole row for each job that is split between the groups. */
 export const SPLIT_ROWS_MAX = 32_768;
 
 const GIVEN_UP: readonly RowState[] = ["deleted", "skipped", "discarded"];
@@ -150,12 +151,48 @@ export function clearRows(group: Group): void {
 }
 
 /**
- * Makes `to` the owner of the topic's ids. Each id takes the state that its job has in `to`, which must cover the same
- * partitions.
+ * Throws `RESOURCE_EXHAUSTED` unless `to` can take all ids of `from`. Returns the number of splits that are left for
+ * rows that could also be evicted.
  */
-export function transferIds(from: Group, to: Group): void {
+export function checkTransfer(from: Group, to: Group, isFromDeleted: boolean): number {
+  const count = namedRowsOf(from).filter((row) => needsSplit(from, row, to, isFromDeleted)).length;
+  if (count <= SPLIT_ROWS_MAX) return SPLIT_ROWS_MAX - count;
+  const remedy = isFromDeleted
+    ? `Let the jobs of "${to.name}" finish, or delete that group first`
+    : `Let those jobs finish, or delete the group "${from.name}"`;
+  throw limitError(
+    "job_ids",
+    `the group "${to.name}" cannot take over the job ids of the topic "${to.topic}" from the group "${from.name}": ${count} jobs with ids are retrying, postponed, dead or waiting for their turn, and the limit is ${SPLIT_ROWS_MAX}. ${remedy}. A discarded job counts for another day`,
+    { details: { retryable: "false" } },
+  );
+}
+
+/** Whether a plain `transfer` of the row would lose a state that one of the groups needs. */
+function needsSplit(from: Group, row: number, to: Group, isFromDeleted: boolean): boolean {
+  if (!isFromDeleted && isNeeded(from, row)) return true;
+  const own = rowIn(to, row);
+  if (own === undefined) return false;
+  return isUnfinished(to.rows.stateOf(own)) || ["dead", "discarded"].includes(to.rows.stateOf(own));
+}
+
+/** Whether a group that loses the ids must keep the row. */
+function isNeeded(group: Group, row: number): boolean {
+  const { rows } = group;
+  if (isHeld(rows.stateOf(row))) return true;
+  return positionOf(group, row) >= 0 && !group.isStandby && rows.has(row, IS_CANCELLING);
+}
+
+/** The group's own row for the job of another group's row. */
+function rowIn(group: Group, row: number): number | undefined {
+  return group.partitions[group.rows.get(row, PARTITION)]?.rows.get(positionOf(group, row));
+}
+
+/**
+ * Makes `to` the owner of the topic's ids. Each id takes the state that its job has in `to`, which must cover the same
+ * partitions. `spareSplits` is the result of `checkTransfer`.
+ */
+export function transferIds(from: Group, to: Group, spareSplits: number): void {
   const { rows, context } = from;
-  let splitsLeft = SPLIT_ROWS_MAX;
   // The jobs that were replaced before the topic had a group must not run in its first one.
   for (const { partition, cancelled } of from.isStandby ? from.partitions : []) {
     const source = to.partitions[partition] as Source;
@@ -167,27 +204,28 @@ export function transferIds(from: Group, to: Group): void {
     heir.replayedTo = reachedIn(source);
     context.changes.source(heir);
   }
-  const ownOf = (row: number): number | undefined =>
-    positionOf(from, row) < 0 ? undefined : homeOf(to, row).rows.get(positionOf(from, row));
   const isGivenUp = (row: number): boolean => GIVEN_UP.includes(rows.stateOf(row));
-  // Held and dead jobs get the splits first.
-  const isLast = (row: number): boolean => isGivenUp(ownOf(row) ?? row);
-  const named = rowsOf(from).filter((row) => rows.has(row, HAS_NAME));
+  // Dead jobs get the spare splits first.
+  const isLast = (row: number): boolean => isGivenUp(rowIn(to, row) ?? row);
+  const named = namedRowsOf(from);
   for (const row of named.filter((each) => !isLast(each)).concat(named.filter(isLast))) {
-    const state = stateIn(to, row);
     const position = positionOf(from, row);
-    const own = ownOf(row);
-    const isTaken = own !== undefined;
-    if (isTaken && splitsLeft-- > 0) copyName(row, to, own);
-    // A group that stays needs the rows of its held jobs. It should keep the outcomes that no span can store: if it
-    // forgets one and gets the ids back, it reports the other group's success.
+    const own = rowIn(to, row);
+    const state = own === undefined ? stateIn(to, row) : rows.stateOf(own);
+    // A group that stays should keep the outcomes that no span can store: if it forgets one and gets the ids back, it
+    // reports the other group's success.
     const isWanted =
       rows.stateOf(row) === "dead" || (isGivenUp(row) && position >= 0 && !from.isStandby);
-    const isNeeded =
-      isHeld(rows.stateOf(row)) ||
-      (position >= 0 && !from.isStandby && rows.has(row, IS_CANCELLING));
-    if (!from.isDeleted && (isNeeded || (isWanted && splitsLeft > 0))) {
-      if (state === undefined || isTaken || splitsLeft-- <= 0) anonymize(from, row);
+    const isKept = !from.isDeleted && (isWanted || isNeeded(from, row));
+    const isSplit =
+      (isKept || own !== undefined) &&
+      (needsSplit(from, row, to, from.isDeleted) || state === undefined || spareSplits-- > 0);
+    const isTaken = isSplit && own !== undefined;
+    if (isTaken) copyName(row, to, own);
+    // The named row replaces it, so the job keeps its id and its state, but not its attempts.
+    else if (own !== undefined) evict(to, own);
+    if (isSplit && isKept) {
+      if (state === undefined || isTaken) anonymize(from, row);
       else split(from, row, to, state);
       continue;
     }
@@ -215,6 +253,10 @@ function stateIn(group: Group, row: number): RowState | undefined {
   if (!hasFinished(source, rangeOf(position), rows.get(row, KEY_HASH))) return "queued";
   if (!source.forgotten.has(position) || state === "finished") return "finished";
   return state === "queued" ? "skipped" : undefined;
+}
+
+function namedRowsOf(group: Group): number[] {
+  return rowsOf(group).filter((row) => group.rows.has(row, HAS_NAME));
 }
 
 function rowsOf({ id, rows, rowCount }: Group): number[] {

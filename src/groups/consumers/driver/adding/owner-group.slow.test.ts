@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { addJob, addJobs, finish, holderOf, openQueue } from "../testing/jobs.ts";
+import { KEY, resultOf, withRig } from "../testing/rig.ts";
+
+const AUDIT = { ...KEY, group: "audit" };
+const DAY_MS = 24 * 3_600_000;
+
+test("an owner with too many retries keeps the ids until it is deleted, and callers learn why", () =>
+  withRig(async (rig) => {
+    await rig.work(AUDIT);
+    for (let at = 0; at < 33; at++) {
+      await addJobs(rig, `${at}-`, 1_000);
+      const leases = await rig.lease({ ...AUDIT, maxLeases: 1_000, waitMs: 30_000 });
+      const results = leases.map((lease) => resultOf(lease, "fail", { delayMs: 60_000 }));
+      await rig.work({ ...AUDIT, results });
+    }
+    await rig.work({ settings: { from: "end" } });
+    await addJob(rig, "nightly");
+    await finish(rig);
+    const error = { code: "RESOURCE_EXHAUSTED", message: /delete the group "audit"/ };
+    await assert.rejects(openQueue(rig), error);
+    assert.equal(await holderOf(rig, "32-999"), 32_999);
+    await rig.pass(DAY_MS + 1);
+    await assert.rejects(addJob(rig, "nightly"), error);
+    await rig.consumers.table?.delete(AUDIT);
+    await openQueue(rig);
+    assert.equal(await holderOf(rig, "nightly"), undefined);
+  }));
