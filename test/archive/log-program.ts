@@ -62,6 +62,7 @@ export class Program {
   readonly #sequences = new Map<string, number>();
   #producer: number | undefined;
   #logStart = 1;
+  #level = 2;
   #term = 1;
   #nowMs = START_MS;
 
@@ -188,6 +189,7 @@ export class Program {
   }
 
   raiseLevel(level: number): void {
+    this.#level = level;
     this.#put(ENTRY_TYPE.featureLevel, Uint8Array.of(level, 0, 0, 0));
   }
 
@@ -251,7 +253,7 @@ export class Program {
   #putLogStart(after: readonly ModelPartition[]): void {
     const offset = after[0]?.lowest ?? 0;
     const start = { index: this.#logStart, offset, retentionBytes: 0, retentionMs: 0 };
-    this.#put(ENTRY_TYPE.logStart, encodeLogStart(start), after);
+    this.#put(ENTRY_TYPE.logStart, encodeLogStart(start, this.#level), after);
   }
 
   #put(type: EntryType, payload: Uint8Array, after = this.partitionsAt(), recordCount = 0): void {

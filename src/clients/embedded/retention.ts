@@ -36,7 +36,8 @@ export class EmbeddedRetention {
 
   /** Stores a new log start, and deletes the segments before it. Call it within `exclusively`. */
   async startAt(start: LogStart): Promise<void> {
-    this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    const { featureLevel } = this.#writer.log.control;
+    this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start, featureLevel));
     await this.#writer.sync();
     await this.deleteSegmentsBefore(start);
   }

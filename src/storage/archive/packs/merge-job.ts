@@ -115,8 +115,8 @@ function keptIn(session: JobSession | undefined): Kept {
 }
 
 /**
- * Runs `mergePacks` in a worker thread. Returns undefined if threads are unavailable, if `state` contains erasures, or
- * if the job fails. The caller then merges on the event loop.
+ * Runs `mergePacks` in a worker thread. Returns undefined if threads are unavailable, if an erasure can concern the
+ * inputs, or if the job fails. The caller then merges on the event loop.
  */
 export async function mergeInThread(
   { store: { threads }, signal, spoolDirectories }: ReadAccess & SpoolOptions,
@@ -124,7 +124,9 @@ export async function mergeInThread(
   state: ReplayedState,
   bytesPerSecond: number,
 ): Promise<MergedPack | "too-large" | undefined> {
-  if (threads === undefined || state.topics.erasures.count > 0) return undefined;
+  const firstIndex = inputs[0]?.row.before.index ?? 0;
+  const hasErasures = state.topics.erasures.all.some(({ index }) => index > firstIndex);
+  if (threads === undefined || hasErasures) return undefined;
   const input = { inputs, state: state.marker(), bytesPerSecond, spoolDirectories };
   const merge = new MergeSession(threads);
   let result: Output | "too-large" | undefined;

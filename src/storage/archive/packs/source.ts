@@ -186,9 +186,9 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Collects the erasures that apply to the entries from `fromIndex` on. The log's current state is not sufficient: it
-   * drops an erasure once the log start passes the erasure's entry, even if a segment with the erased records is still
-   * on disk. Such erasures are recovered by scanning the entries below the log start.
+   * Collects the erasures that apply to the entries from `fromIndex` on. The log's current state is not sufficient: below
+   * `KEPT_ERASURES_LEVEL`, it drops an erasure once the log start passes the erasure's entry, even if a segment with the
+   * erased records is still on disk. Such erasures are recovered by scanning the entries below the log start.
    */
   async erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures> {
     const erasures = erasureTable(this.#log.committedTopics.table.erasures.all);

@@ -43,7 +43,7 @@ export function gapsAfter(packs: readonly Row[], previousEnd: number): Gap[] {
 
 /**
  * The index from which a pack has every erasure. A sparse pack takes the erasures of skipped entries from its final log
- * state, which has none from before its log start.
+ * state, which can lack those from before its log start.
  */
 function firstKnownIndexOf(row: Row): number {
   return Math.max(row.before.index, isSparse(row) ? row.logStartAfter : 0);

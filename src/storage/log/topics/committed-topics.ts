@@ -36,8 +36,8 @@ export function isAboutTopics({ type }: Entry): boolean {
 }
 
 /**
- * Whether applying the entry can change the topic table. This includes `logStart` entries, which delete the erasure
- * ranges that were added before the new log start.
+ * Whether applying the entry can change the topic table. This includes `logStart` entries, which can delete erasure
+ * ranges (see `dropsErasures`).
  */
 export function changesTopicTable(entry: Entry): boolean {
   return isAboutTopics(entry) || entry.type === ENTRY_TYPE.logStart;

@@ -152,8 +152,8 @@ export class Erasures {
   }
 
   /**
-   * Drops the ranges, including those in `forgotten`, whose erasure entry precedes the new log start `index`. They are
-   * no longer needed: erased records precede their erasure entry, so retention has deleted those records too.
+   * Drops the ranges, including those in `forgotten`, whose erasure entry precedes the new log start `index`. Only
+   * old entries do this (see `dropsErasures`), because a segment or a backup can still have the content.
    */
   removeBefore(index: number): void {
     this.#forgotten?.removeBefore(index);

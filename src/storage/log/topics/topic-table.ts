@@ -19,7 +19,7 @@ import type { ByteSnapshot, CompactionRound, Entry, ArenaChunk, TopicSettings } 
 import { decodeCompaction } from "../format/compaction-entry.ts";
 import type { CompactionBegin, CompactionSwitch } from "../format/compaction-entry.ts";
 import type { SideState } from "../format/control-entries.ts";
-import { decodeLogStart } from "../format/log-start.ts";
+import { decodeLogStart, dropsErasures } from "../format/log-start.ts";
 import {
   comparePartitions,
   decodeRemovals,
@@ -364,7 +364,7 @@ export class TopicTable implements SideState {
       if (forgotten.length > 0) this.erasures.forget(forgotten, index, exists);
     } else if (type === ENTRY_TYPE.compaction) {
       this.#applyCompaction(entry);
-    } else if (type === ENTRY_TYPE.logStart) {
+    } else if (type === ENTRY_TYPE.logStart && dropsErasures(payload)) {
       this.erasures.removeBefore(decodeLogStart(payload).index);
     }
   }
