@@ -246,20 +246,29 @@ test("a key whose present value is in another partition gets no tombstone", asyn
   assert.deepEqual([await read(0), await read(1)], [["ann=0", "-"], ["ann=2"]]);
 });
 
-test("without a tombstone, the record is erased, and the command says what a table may show", async (t) => {
-  const { agent, client, append, read, cli } = await sceneOf(t);
-  await append(0, batchOf("ann=1", "ann=2", "ann=3"));
-  const erase = (offset: string) => cli(offset, "--topic", TOPIC, "--partition", "0");
+test("in an uncompacted topic, the command says what a table may show", async (t) => {
+  const { append, cli } = await sceneOf(t);
+  await append(0, batchOf("ann=1", "ann=2"));
   assert.match(
-    (await erase("2")).stderr,
+    (await cli("1", "--topic", TOPIC, "--partition", "0")).stderr,
     /tables built from people will now show the key's previous value/,
   );
-  await client.changeTopic(TOPIC, { settings: COMPACT });
-  const full = new ProglogError("RESOURCE_EXHAUSTED", "the disk is full");
-  t.mock.method(agent.replica.appends, "appendBatch", () => Promise.reject(full));
-  const { code, stderr } = await erase("1");
-  assert.match(stderr, /because no tombstone was appended \(the disk is full\)/);
-  assert.deepEqual([code, await read(0)], [0, ["ann=1", "-", "-"]]);
+});
+
+test("an erasure by offset fails until it can append its tombstone, but one by key does not", async (t) => {
+  const { agent, append, read, cli } = await sceneOf(t, COMPACT);
+  await append(0, batchOf("ann=1", "ann=2", "bob=1", "bob=2"));
+  const erase = () => cli("1", "--topic", TOPIC, "--partition", "0");
+  const full = new ProglogError("RESOURCE_EXHAUSTED", "the disk is full", { notAppended: true });
+  const failing = t.mock.method(agent.replica.appends, "appendBatch", () => Promise.reject(full));
+  const { code, stderr } = await erase();
+  assert.deepEqual(await read(0), ["ann=1", "ann=2", "bob=1", "bob=2"]);
+  assert.notEqual(code, 0);
+  assert.match(stderr, /nothing was erased.*the disk is full.*erase by key/);
+  assert.equal((await cli("--key", "bob", "--topic", TOPIC)).code, 0);
+  failing.mock.restore();
+  assert.equal((await erase()).code, 0);
+  assert.deepEqual(await read(0), ["ann=1", "-", "-", "-", "ann"]);
 });
 
 test("an erasure leaves the letters and errors of other topics alone, and names errors that stay", async (t) => {

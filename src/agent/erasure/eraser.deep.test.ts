@@ -315,10 +315,11 @@ test("transactions: their records are erased by key, and no tombstone overtakes 
   for (const value of ["1", "2", "3"]) await client.topic(topic).produce({ key: "bob", value });
   await (await begin(KEY, "bob")).abort();
   const open = await begin(KEY, "bob");
-  assert.match((await eraseAt(2)).stderr, /no tombstone was appended \(an open transaction/);
+  assert.match((await eraseAt(2)).stderr, /nothing was erased.*an open transaction/);
+  assert.equal((await client.topic(topic).read(2)).text(), "3");
   assert.equal((await eraseKey(agent)).records, 2);
   await open.abort();
-  assert.match((await eraseAt(1)).stderr, /appended 1 tombstone/);
+  assert.match((await eraseAt(2)).stderr, /appended 1 tombstone/);
 
   const later = await begin(KEY, "eve");
   assert.equal((await eraseKey(agent)).records, 1);

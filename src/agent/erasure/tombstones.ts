@@ -76,8 +76,6 @@ export async function appendTombstones(
 export class Tombstones {
   /** The number of committed tombstones. */
   count = 0;
-  /** The number of keys that get no tombstone, because an open transaction may give them a newer value. */
-  pendingKeys = 0;
   readonly #deps: TombstonesDeps;
   readonly #erasedIn: Partition;
   readonly #range: OffsetRange;
@@ -98,18 +96,14 @@ export class Tombstones {
     this.#batches = new Batches(deps.replica, deps.signal);
   }
 
-  /** Collects the keys in the range. Call it before the erasure, which destroys them. */
-  async readKeys(): Promise<void> {
+  /**
+   * Appends the tombstones. Call it before the erasure, which destroys the keys. A key that has moved between partitions
+   * needs one in each partition that has a value for it.
+   */
+  async append(): Promise<void> {
     await this.#read(this.#erasedIn, this.#range, (record, isFinal) => {
       if (isFinal) this.#noteErased(record);
     });
-  }
-
-  /**
-   * Appends the tombstones. A key that has moved between partitions needs one in each partition that has a value for
-   * it.
-   */
-  async append(): Promise<void> {
     if (this.#keys.size === 0) return;
     const { partitions } = this.#erasedIn.topic;
     for (const partition of partitions) await this.#catchUp(partition);
@@ -134,7 +128,7 @@ export class Tombstones {
     try {
       for (let attempt = 0; attempt < tombstoneAttemptsMax; attempt++) {
         const expectedOffset = await this.#catchUp(partition);
-        this.#dropPending(partition);
+        this.#rejectPending(partition);
         // Give each tombstone the timestamp of the erased record. Client-side tables order records from different
         // partitions by timestamp, so a later timestamp could delete a newer value in another partition.
         const tombstones = this.#revivedIn(partition).map((name) => ({
@@ -165,11 +159,11 @@ export class Tombstones {
     );
   }
 
-  #dropPending(partition: Partition): void {
-    for (const [name, { isPending, staying }] of this.#keys) {
+  /** A tombstone would delete the value of an open transaction, but the key needs one if that transaction aborts. */
+  #rejectPending(partition: Partition): void {
+    for (const { isPending, staying } of this.#keys.values()) {
       if (!isPending || staying.get(partition)?.hasValue !== true) continue;
-      this.#keys.delete(name);
-      this.pendingKeys += 1;
+      throw new ProglogError("UNAVAILABLE", "an open transaction has a record with the same key");
     }
   }
 

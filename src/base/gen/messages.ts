@@ -493,7 +493,7 @@ export interface EraseRecordsResponse {
   readonly tombstones?: number;
   /** True if the topic is not compacted and an erased record had a key. A table of the topic then shows the key's previous value, if there is one. */
   readonly mayRevive?: boolean;
-  /** Describes any problems that remain after the records were erased: a missing tombstone, or consumer errors that may still quote the records. */
+  /** Describes any problems that remain after the records were erased, such as consumer errors that may still quote the records. */
   readonly incomplete?: readonly string[];
 }
 

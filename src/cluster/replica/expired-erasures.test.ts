@@ -9,7 +9,6 @@ import { logSource, runBackup } from "#storage/archive";
 import { DEFAULT_PARTITION, erasedRangesMax } from "#storage/log";
 import type { Log } from "#storage/log";
 import { MemoryStore } from "../../storage/archive/testing/memory-store.ts";
-import type { OlderServer } from "./levels/servers.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import type { Replica } from "./replica.ts";
 import { withReplica } from "./testing/sole-voter.ts";
@@ -98,5 +97,5 @@ test("a log that 0.9.0 can share drops an erasure at the log start, as that rele
       await eraseAndExpire(replica, log);
       assert.deepEqual([log.control.featureLevel, log.topics.erasures.count], [BASE_LEVEL, 0]);
     },
-    { olderServers: (level) => (level > BASE_LEVEL ? [{ name: "b" } as OlderServer] : []) },
+    { olderServers: (level) => (level > BASE_LEVEL ? [{ name: "b", isHolding: false }] : []) },
   ));

@@ -204,7 +204,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "EraseRecordsRequest.to": "The exclusive end offset. 0 erases only the record at `from`.",
   "EraseRecordsResponse.tombstones": "The number of tombstones that were appended to keep a key in a compacted topic from reverting to its previous value. They have the keys of erased records.",
   "EraseRecordsResponse.may_revive": "True if the topic is not compacted and an erased record had a key. A table of the topic then shows the key's previous value, if there is one.",
-  "EraseRecordsResponse.incomplete": "Describes any problems that remain after the records were erased: a missing tombstone, or consumer errors that may still quote the records.",
+  "EraseRecordsResponse.incomplete": "Describes any problems that remain after the records were erased, such as consumer errors that may still quote the records.",
   "EraseKeyRequest.key": "Required. The key to erase. The empty key is valid; records without a key are never erased.",
   "EraseKeyResponse": "The counts exclude previously erased records.",
   "EraseKeyResponse.records": "The number of records erased in the topic, including tombstones, delayed records, outcomes, and records in open and aborted transactions.",

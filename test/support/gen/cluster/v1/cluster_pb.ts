@@ -1819,7 +1819,7 @@ export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & 
   mayRevive: boolean;
 
   /**
-   * Describes any problems that remain after the records were erased: a missing tombstone, or consumer errors that may
+   * Describes any problems that remain after the records were erased, such as consumer errors that may
    * still quote the records.
    *
    * @generated from field: repeated string incomplete = 3;
