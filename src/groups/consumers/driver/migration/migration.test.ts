@@ -1,17 +1,32 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { gzipSync } from "node:zlib";
 import {
+  asTransactional,
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
   CONSUMERS_TOPIC,
   delayedTopicOf,
   delayedTopicSettings,
   encodeBatch,
   hashBytes,
+  JOB_ID_HEADER,
   ProglogError,
+  replaceRecords,
 } from "#base";
 import type { RecordInput } from "#base";
 import type { PartitionReader, Topics } from "#server/service";
 import { keyOf } from "../delays/stored.ts";
-import { addJob, CALLER, cancelId, die, holderOf, reportOf, statesOf } from "../testing/jobs.ts";
+import {
+  addJob,
+  CALLER,
+  cancelId,
+  die,
+  holderOf,
+  reportOf,
+  statesOf,
+  statesOfIds,
+} from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import { type OldGroups, replayOld } from "./old-state.ts";
@@ -376,22 +391,65 @@ test("a job that was cancelled before the migration has no end time", () =>
     assert.deepEqual(reports, ["cancelled false", "cancelled false", "cancelled true"]);
   }));
 
-test("damaged id rows free their ids, and their jobs still run", () =>
+function withId(id: string): RecordInput {
+  return { value: Buffer.from(id), headers: [{ key: JOB_ID_HEADER, value: Buffer.from(id) }] };
+}
+
+test("unfinished jobs keep their ids although their rows are damaged", () =>
   withRig(async (rig) => {
     const topic = await createDelayStore(rig);
-    await addJob(rig, "delayed", { delayMs: HOUR_MS });
-    await rig.produce(["released", "kept"]);
-    await storeOldGroup(rig, {});
+    const delayed = await addJob(rig, "delayed", { delayMs: HOUR_MS });
+    await addJob(rig, "cancelled", { delayMs: HOUR_MS });
+    await cancelId(rig, "cancelled");
+    await rig.produce(["retrying", "reused", "ended", "released", "kept", "reused"].map(withId));
+    await storeOldGroup(rig, {
+      cursor: 3,
+      lanes: oldLane(0, Math.floor(rig.clock.now()) + HOUR_MS),
+    });
     await storeOldRow(rig, "released", 0, 0);
-    await storeOldRow(rig, "released", 1, 0);
-    await storeOldRow(rig, "delayed", 0, 0);
-    await storeOldRow(rig, "kept", 1, 1);
+    await storeOldRow(rig, "reused", 1, 1);
+    await storeOldRow(rig, "lost", 0, 0);
+    await storeOldRow(rig, "kept", 1, 4);
     assert.equal(
-      await migrateDespite(rig, { topic, partition: 2, from: 1, to: 3, error: lost(3) }),
+      await migrateDespite(rig, { topic, partition: 2, from: 2, to: 3, error: lost(3) }),
       1,
     );
-    assert.equal(await holderOf(rig, "kept"), 1);
-    assert.equal((await addJob(rig, "released")).duplicate, false);
+    const holders = [];
+    for (const id of ["retrying", "released", "kept", "reused", "ended", "cancelled"]) {
+      holders.push(await holderOf(rig, id));
+    }
+    assert.deepEqual(holders, [0, 3, 4, 5, undefined, undefined]);
+    assert.deepEqual(await addJob(rig, "delayed"), { ...delayed, duplicate: true });
     await rig.pass(HOUR_MS);
-    assert.deepEqual((await runAll(rig, 4)).sort(), ["job", "job", "kept", "released"]);
+    assert.equal(
+      (await runAll(rig, 7)).sort().join(" "),
+      "job job job kept released retrying reused",
+    );
+    assert.equal(await statesOfIds(rig, "delayed", "retrying"), "finished finished");
+  }));
+
+test("a damaged id is recovered from a gzip batch behind an open transaction", () =>
+  withRig(async (rig) => {
+    const topic = await createDelayStore(rig);
+    const transactionalId = "writer";
+    const producer = await rig.topics.transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
+    const stamp = { ...producer, sequence: 0 };
+    await rig.topics.appendBatch(
+      asTransactional(encodeBatch([withId("copy")], { nowMs: 1, stamp })),
+      {
+        to: { topic: KEY.topic, partition: 0 },
+        transaction: { transactionalId, addsPartition: true },
+      },
+    );
+    const plain = encodeBatch([{ ...withId("a"), value: Buffer.alloc(1_000) }], { nowMs: 1 });
+    const batch = replaceRecords(
+      plain,
+      gzipSync(plain.subarray(BATCH_OVERHEAD_BYTES)),
+      BATCH_CODEC.gzip,
+    );
+    await rig.topics.appendBatch(batch, { to: { topic: KEY.topic, partition: 0 } });
+    await storeOldGroup(rig, {});
+    await storeOldRow(rig, "a", 1, 1);
+    await migrateDespite(rig, { topic, partition: 2, from: 0, to: 1, error: lost(1) });
+    assert.deepEqual([await holderOf(rig, "a"), await holderOf(rig, "copy")], [1, undefined]);
   }));

@@ -9,13 +9,7 @@
  * 40 key hash f64 · 48 timestamp f64 · 56 cluster id, padded with spaces to 16 bytes
  * ```
  */
-import {
-  batchEndOffset,
-  delayedTopicOf,
-  isEmptiedBatch,
-  RecordCursor,
-  sourceIdOfDelayed,
-} from "#base";
+import { delayedTopicOf, sourceIdOfDelayed } from "#base";
 import type { TopicState } from "#base";
 import {
   field,
@@ -26,12 +20,12 @@ import {
   transitions,
 } from "#groups/consumers/core";
 import type { Dispatcher, Group } from "#groups/consumers/core";
-import { scanTopic } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { ticketOfPosition } from "../adding/tickets.ts";
-import { type Dependencies, nextTurn } from "../options.ts";
+import type { Dependencies } from "../options.ts";
 import { lowestOffsetsOf } from "../start.ts";
-import { UnreadableRecords } from "./unreadable.ts";
+import { recoverIds } from "./lost-ids.ts";
+import { ReadableRecords } from "./unreadable.ts";
 
 const JOB_ROWS_PARTITION = 2;
 const U48 = 6;
@@ -66,46 +60,28 @@ export async function convertRows(
     { topic: source.name, topicId: source.id, owner: creator },
     lowestOffsetsOf(topics, source),
   );
-  const cursor = new RecordCursor();
-  const unreadable = new UnreadableRecords(deps.observer, log);
-  /** The ends of the ranges that could not be read, by their starts. */
-  const gaps = new Map<number, number>();
-  let gapsEnd = 0;
-  const scan = async (visit: (key: Buffer, value: Buffer | null) => void): Promise<void> => {
-    let next = log.lowestOffset;
-    const onBatch = (batch: Uint8Array): void => {
-      next = batchEndOffset(batch);
-      if (isEmptiedBatch(batch)) return;
-      for (cursor.open(batch); cursor.next();) {
-        const [key, value] = [cursor.key(), cursor.value()].map(
-          (bytes) => bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
-        );
-        if (key) visit(key, value ?? null);
-      }
-    };
-    while (next < log.highWatermark) {
-      try {
-        next = await scanTopic(log, signal, () => nextTurn(deps), onBatch, next);
-      } catch (caught) {
-        const to = gaps.get(next) ?? unreadable.skip(caught, next);
-        gaps.set(next, to);
-        gapsEnd = Math.max(gapsEnd, to);
-        next = to;
-      }
-    }
-  };
+  const records = new ReadableRecords(deps, log, signal);
+  const scan = (
+    visit: (key: Buffer, value: Buffer | null, offset: number) => void,
+  ): Promise<void> =>
+    records.scan((cursor) => {
+      const [key, value] = [cursor.key(), cursor.value()].map(
+        (bytes) => bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
+      );
+      if (key) visit(key, value ?? null, cursor.offset);
+    });
   // Only the last record of each key counts. Finding those first takes less memory than keeping the rows.
   const lastOffsets = new Map<string, number>();
-  await scan((key, value) => {
+  await scan((key, value, offset) => {
     if (value === null) lastOffsets.delete(key.toString("latin1"));
-    else lastOffsets.set(key.toString("latin1"), cursor.offset);
+    else lastOffsets.set(key.toString("latin1"), offset);
   });
-  await scan((key, value) => {
-    if (value === null || lastOffsets.get(key.toString("latin1")) !== cursor.offset) return;
+  await scan((key, value, offset) => {
+    if (value === null || lastOffsets.get(key.toString("latin1")) !== offset) return;
     lastOffsets.delete(key.toString("latin1"));
     if (key.length === KEY_BYTES) {
       // A lost record may have said that this delay has ended. The row would then hold its id without a job.
-      if (value[0] === 0 && cursor.offset < gapsEnd) return;
+      if (value[0] === 0 && offset < records.gapsEnd) return;
       const partition =
         value[0] === 1
           ? topics.partition({ topic: source.name, partition: value.readUInt16LE(2) })
@@ -117,7 +93,8 @@ export async function convertRows(
       owner.forgottenIndex = Math.max(owner.forgottenIndex, index);
     }
   });
-  if (gaps.size === 0) return;
+  if (records.gapsEnd === 0) return;
+  await recoverIds(deps, owner, signal);
   // Without these marks, a delayed job that has lost its row would be taken for a cancelled one.
   owner.forgottenAddedMs = core.context.wallMs;
   owner.forgottenIndex = topics.committedEntry().index;

@@ -1,8 +1,18 @@
 /** Decides how the conversion continues after a failed read. */
+import {
+  BATCH_CODEC,
+  batchCodec,
+  batchEndOffset,
+  isEmptiedBatch,
+  isTransactionalBatch,
+  RecordCursor,
+} from "#base";
 import type { Observer } from "#base";
-import { failureOf } from "#server/service";
+import { failureOf, scanTopic } from "#server/service";
 import type { PartitionReader } from "#server/service";
+import { inflateBounded } from "#storage/compression";
 import { isLasting } from "../dead-letters/dead-letter.ts";
+import { type Dependencies, nextTurn } from "../options.ts";
 
 /**
  * Passes records that are damaged or frozen, because waiting for an operator would stop the jobs of all topics. Other
@@ -32,5 +42,52 @@ export class UnreadableRecords {
     const fields = { topic, from_offset: from, to_offset: to, reason: error.message };
     this.#observer.log("warn", "consumer.migration-incomplete", fields);
     return to;
+  }
+}
+
+/** Scans the batches that may have records which the server has written itself. */
+export class ReadableRecords {
+  /** The end of the last range that could not be read, or 0. */
+  gapsEnd = 0;
+  readonly #deps: Dependencies;
+  readonly #log: PartitionReader;
+  readonly #signal: AbortSignal;
+  readonly #unreadable: UnreadableRecords;
+  /** The ends of the ranges that could not be read, by their starts. */
+  readonly #gaps = new Map<number, number>();
+
+  constructor(deps: Dependencies, log: PartitionReader, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#log = log;
+    this.#signal = signal;
+    this.#unreadable = new UnreadableRecords(deps.observer, log);
+  }
+
+  async scan(visit: (cursor: RecordCursor) => void, from = 0): Promise<void> {
+    const reader = this.#log;
+    // An ordinary read would stop at an open transaction.
+    const read: PartitionReader["read"] = (offset, bytes, signal) =>
+      reader.read(offset, bytes, signal, "uncommitted");
+    const log = { lowestOffset: reader.lowestOffset, highWatermark: reader.highWatermark, read };
+    const cursor = new RecordCursor({ inflate: inflateBounded });
+    let next = Math.max(from, log.lowestOffset);
+    const onBatch = (batch: Uint8Array, start: number): void => {
+      // The server compresses only during compaction, and with gzip.
+      const isForeign = batchCodec(batch) > BATCH_CODEC.gzip || isTransactionalBatch(batch);
+      if (!isForeign && !isEmptiedBatch(batch)) {
+        for (cursor.open(batch); cursor.next();) if (cursor.offset >= start) visit(cursor);
+      }
+      next = batchEndOffset(batch);
+    };
+    while (next < log.highWatermark) {
+      try {
+        next = await scanTopic(log, this.#signal, () => nextTurn(this.#deps), onBatch, next);
+      } catch (caught) {
+        const to = this.#gaps.get(next) ?? this.#unreadable.skip(caught, next);
+        this.#gaps.set(next, to);
+        this.gapsEnd = Math.max(this.gapsEnd, to);
+        next = to;
+      }
+    }
   }
 }
