@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { JOB_CANCELLED } from "#base";
+import { JOB_CANCELLED, PRIORITY_PARTITIONS } from "#base";
 import type { JobReport, Lease, WorkOutcome } from "#base";
+import { transitions } from "#groups/consumers/core";
+import { PartitionRecords } from "../partition-records.ts";
 import { later, send } from "../testing/delays.ts";
 import {
   addJob,
@@ -90,8 +92,8 @@ describe("a running job that is cancelled", () => {
       const run = await rig.leaseOne({ runRecords: 3 });
       assert.ok(await cancelId(rig, "job1"));
       const results = [resultOf(run, "release", { offset: 0 })];
-      assert.deepEqual(offsetsOf(await rig.lease({ results, runRecords: 3 })), [0]);
-      assert.equal(await statesOf(rig), "active cancelled waiting");
+      assert.deepEqual(offsetsOf(await rig.lease({ results, runRecords: 3 })), [0, 2]);
+      assert.equal(await statesOf(rig), "active cancelled active");
     }));
 
   test("gets no dead letter if an operator skips it", () =>
@@ -251,4 +253,69 @@ describe("replace", () => {
       for (const change of [first, version("2"), first]) await send(rig, [change]);
       assert.deepEqual(valuesOf(await rig.lease()), ["2"]);
     }));
+});
+
+describe("a less urgent job does not overtake the one behind", () => {
+  const LOW = { partition: PRIORITY_PARTITIONS.low };
+  const HIGH = { partition: PRIORITY_PARTITIONS.high, ...KEYED };
+
+  async function openWithPriorities(rig: Rig, outcomes: boolean): Promise<void> {
+    await rig.deleteTopic(KEY.topic);
+    await rig.replica.appends.changeTopic({
+      kind: "create",
+      name: KEY.topic,
+      partitions: 3,
+      settings: { "priorities.enabled": "true" },
+    });
+    await openQueue(rig, { outcomes });
+  }
+
+  for (const tenant of [undefined, "a"]) {
+    test(`a cancelled job whose handler returns, ${tenant ? "with" : "without"} a tenant`, () =>
+      withRig(async (rig) => {
+        await openWithPriorities(rig, false);
+        await addJobs(rig, "high", 2, { tenant, ...HIGH });
+        await addJob(rig, "low", LOW);
+        const results = (await leaseJobs(rig, 1)).map((lease) => resultOf(lease));
+        assert.ok(await cancelId(rig, "high0"));
+        assert.equal(idsOf(await leaseJobs(rig, 1, {}, { results })), "high1");
+      }));
+  }
+
+  for (const state of ["is waiting", "is retrying", "waits for its id"] as const) {
+    for (const isCached of [true, false]) {
+      test(`a replaced job that ${state}, ${isCached ? "in memory" : "while it is read"}`, (t) =>
+        withRig(async (rig) => {
+          await openWithPriorities(rig, true);
+          if (state === "waits for its id") {
+            await addJob(rig, "high0", LOW);
+            await leaseJobs(rig, 1);
+          }
+          await addJobs(rig, "high", 2, { replace: true, ...HIGH });
+          if (state !== "is waiting") {
+            const leases = await leaseJobs(rig, 9);
+            await rig.report(...leases.map((each) => resultOf(each, "fail", { delayMs: 60_000 })));
+          }
+          await addJob(rig, "low", LOW);
+          // eslint-disable-next-line @typescript-eslint/unbound-method -- called with its instance
+          const read = PartitionRecords.prototype.recordAt;
+          const recordAt = t.mock.method(PartitionRecords.prototype, "recordAt");
+          // Only the replaced job's record is missing from the cache.
+          recordAt.mock.mockImplementation(function (this: PartitionRecords, offset, purpose) {
+            const isMissing = !isCached && this.log.partition === HIGH.partition && offset === 0;
+            return isMissing ? undefined : read.call(this, offset, purpose);
+          });
+          // The job is marked in the entry that serves the poll.
+          const group = await groupOf(rig);
+          const row = group.partitions[HIGH.partition]?.rows.get(0) ?? assert.fail();
+          transitions.requestCancel(group, row);
+          const poll = leaseJobs(rig, 1, {}, { waitMs: 30_000 });
+          await rig.pass(0);
+          recordAt.mock.restore();
+          group.wake();
+          await rig.pass(0);
+          assert.equal(idsOf(await poll), "high1");
+        }));
+    }
+  }
 });

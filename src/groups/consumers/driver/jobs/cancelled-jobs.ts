@@ -1,6 +1,7 @@
 /** Ends the jobs that are marked as cancelled, once they are not running. See `core/cancel.ts`. */
 import {
   cancelJob,
+  expedite,
   field,
   homeOf,
   isRunning,
@@ -19,7 +20,8 @@ import { keyOf } from "../delays/stored.ts";
 import { logOf } from "../gone-heads.ts";
 import { identityOf } from "../outcomes/outcomes.ts";
 
-export function endCancelledJobs(groups: ActiveGroups, delays: Delays, entry: Attachments): void {
+/** Pass `delays` only once they have run in this round. Without them, delayed jobs stay marked. */
+export function endCancelledJobs(groups: ActiveGroups, entry: Attachments, delays?: Delays): void {
   const { context } = groups.core;
   const { cancelling } = context.table;
   for (const row of cancelling) {
@@ -27,8 +29,9 @@ export function endCancelledJobs(groups: ActiveGroups, delays: Delays, entry: At
     if (!groups.refresh(group) || !cancelling.has(row) || isRunning(group, row)) continue;
     // Waking the group leads to another round.
     if (!context.changes.hasCapacity || awaitsCommit(groups, group, row)) group.wake();
-    else if (group.rows.stateOf(row) === "delayed") endDelayed(delays, entry, group, row);
+    else if (group.rows.stateOf(row) === "delayed") endDelayed(entry, group, row, delays);
     else if (prepareOutcome(groups, group, row)) cancelJob(group, row);
+    else expedite(group, row);
   }
 }
 
@@ -40,9 +43,9 @@ function awaitsCommit({ deps }: ActiveGroups, group: Group, row: number): boolea
 }
 
 /** If the delay store is not open yet, a later round tries again. A job that becomes due meanwhile ends in `planRelease`. */
-function endDelayed(delays: Delays, entry: Attachments, group: Group, row: number): void {
+function endDelayed(entry: Attachments, group: Group, row: number, delays?: Delays): void {
   const { rows } = group;
-  const records = delays.topics.find(group.topic)?.records;
+  const records = delays?.topics.find(group.topic)?.records;
   const id = pendingIdOf({ key: rows.nameOf(row), ticket: rows.get(row, field.TICKET) });
   const tombstone = records?.isOpen === true ? [records.tombstone(keyOf(id))] : undefined;
   if (tombstone === undefined) return;
