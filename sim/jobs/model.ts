@@ -50,7 +50,7 @@ export interface Progress {
   readonly copy?: "possible" | "certain" | undefined;
   /** For a redriven job: the end of its partition at the redrive. */
   readonly place?: number | undefined;
-  /** From its redrive until its first lease: the serials of the jobs that were ready then, and have been ever since. */
+  /** From its redrive or a reset until its next lease: the serials of the jobs that were ready then, and have been ever since. */
   readonly ahead?: readonly number[] | undefined;
   /** Since its redrive, it has had to wait for its id or key, so later jobs may be ahead of it. */
   readonly wasHeldUp?: boolean | undefined;

@@ -128,9 +128,10 @@ export function contendersIn(model: Model, group: Group): Job[] {
   return readyIn(model, group).filter((job) => !hasRival(job));
 }
 
-/** Undefined for a redriven job that has not run, and for a postponed one that `retryJob` has made due. */
+/** Undefined for a redriven job that waits for its place, and for a postponed one that `retryJob` has made due. */
 function kindOf(job: Job, group: Group): Kind | undefined {
-  if (job.in[group].state === "retrying") return "due";
+  const { state, ahead } = job.in[group];
+  if (state === "retrying" && ahead === undefined) return "due";
   return isFresh(job, group) ? "waiting" : undefined;
 }
 

@@ -15,6 +15,7 @@ import {
   isLeased,
   isLost,
   isQueued,
+  isRedriven,
   jobOf,
   mayBeEvicted,
   mayLoseReceipt,
@@ -346,6 +347,12 @@ export function reset(model: Model, group: Group, partition: number, offset: num
       // A rejected job has a row for its error.
       const hasRow = progress.state === "rejected" && { mayBeCancelled: true };
       return withProgress(counted, group, { state: "skipped", isAsleep: false, ...hasRow });
+    }
+    // The group cannot know whether a replayed job has the key until it has read up to the redriven job's place.
+    const isKeyed = group === "key" && job.key !== undefined;
+    const hasStarted = isRedriven(job, group) && progress.ahead === undefined;
+    if (isKeyed && hasStarted && (progress.place ?? 0) > offset) {
+      return withProgress(job, group, { ahead: [], wasHeldUp: true });
     }
     // The lane of a key can begin before its first record.
     const isPassed = queued.some((other) => group === "key" || other.offset < job.offset);

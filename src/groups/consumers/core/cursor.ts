@@ -26,7 +26,7 @@ export function advance(
   const { group, lanes } = source;
   const { changes, nowMs } = group.context;
   const place = nextRedrivenPlace(source);
-  if (place <= source.cursor) return openRedriven(source);
+  if (place <= source.cursor) return openRedriven(source, budget);
   // With `order: "partition"`, a source has only one lane. While that lane is open, `Offer` advances the cursor as it
   // leases the records.
   if (group.order === "partition" && lanes.has(0)) return "end";
@@ -65,7 +65,7 @@ export function advance(
     skipTo(source, Math.min(range.to, end), range);
     if (--budget.steps < 0) return "paused";
   }
-  return place <= source.cursor ? openRedriven(source) : "end";
+  return place <= source.cursor ? openRedriven(source, budget) : "end";
 }
 
 /**

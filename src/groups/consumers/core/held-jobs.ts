@@ -5,14 +5,9 @@
 import { dropLane, openLane } from "./lanes.ts";
 
 import { makeReady, park } from "./ready.ts";
+import type { Budget } from "./records.ts";
 import type { Group, Lane, Source } from "./state.ts";
-import {
-  isFirstOfKey,
-  mayOvertake,
-  schedule,
-  unschedule,
-  waitsForCursor,
-} from "./table/indexes.ts";
+import { holdUpOf, isFirstOfKey, schedule, unschedule } from "./table/indexes.ts";
 import { firstHeldOf, homeOf, offsetOf, placeOf, sourceOf } from "./table/queries.ts";
 import { turnKeyOf } from "./table/table.ts";
 import * as field from "./table/rows.ts";
@@ -60,9 +55,22 @@ export function nextRedrivenPlace({ redriven, group }: Source): number {
   return group.rows.get(redriven.first, field.PLACE);
 }
 
-/** Opens the lane of the partition's next redriven job. The caller must add it to a list. */
-export function openRedriven({ redriven, group }: Source): Lane {
-  return openFor(group, redriven.first);
+/**
+ * Opens the lane of the redriven job whose place the cursor has reached. The caller must add it to a list. Retries and
+ * the jobs of tenants get no lane before their turn, so they are only scheduled again.
+ */
+export function openRedriven(source: Source, budget: Budget): Lane | "paused" {
+  const { redriven, group } = source;
+  const needsTurn = (row: number): boolean =>
+    group.rows.stateOf(row) !== "redriven" || group.rows.has(row, field.IS_DIVERTED);
+  if (!needsTurn(redriven.first)) return openFor(group, redriven.first);
+  while (nextRedrivenPlace(source) <= source.cursor && needsTurn(redriven.first)) {
+    const row = redriven.first;
+    unschedule(group, row);
+    schedule(group, row);
+    if (--budget.steps < 0) break;
+  }
+  return "paused";
 }
 
 /** These lanes have a limit of their own, because the other lanes may all be waiting for them. */
@@ -124,17 +132,9 @@ export function parkUnlessNext(lane: Lane, hasPriorities: boolean): boolean {
   const { turnKey: key, home, row, place = lane.from } = lane;
   if (key < 0) return false;
   const { group } = home;
-  if (row !== NO_ROW && (!isFirstOfKey(group, row) || waitsForCursor(group, row))) {
+  if (row !== NO_ROW && (!isFirstOfKey(group, row) || holdUpOf(group, row) !== undefined)) {
     close(lane);
     return true;
-  }
-  if (row !== NO_ROW && mayOvertake(group, row)) {
-    // Until they are diverted, the tenant's earlier jobs are in the lane that all tenants share for this key.
-    const shared = home.lanes.get(group.rows.get(row, field.KEY_HASH));
-    if (shared !== undefined && shared.from < place) {
-      park(lane, shared.key);
-      return true;
-    }
   }
   const isRunning = ({ lanes, runningHeldKeys }: Source): boolean =>
     lanes.get(key)?.lease !== undefined || runningHeldKeys?.has(key) === true;

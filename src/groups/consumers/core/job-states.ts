@@ -53,6 +53,7 @@ export function firstWaiting(
   const held = [source.redriven.first, source.due.first];
   for (const { turns } of tenants.values()) held.push(turns[partition]?.waiting.first ?? NO_ROW);
   for (const lane of lanes.values()) {
+    if (lane.followers !== undefined) held.push(lane.followers.first);
     // Only the first held job of a key is in a heap or a lane. The others follow it in a ring.
     const behind = lane.row === NO_ROW ? NO_ROW : rows.get(lane.row, NEXT);
     if (behind !== lane.row && rows.stateOf(behind) !== "postponed") held.push(behind);

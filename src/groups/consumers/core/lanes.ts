@@ -14,7 +14,7 @@ import { releaseIds } from "./running-ids.ts";
 import { Lane } from "./state.ts";
 import type { Group, Source } from "./state.ts";
 import { addSpan } from "./spans.ts";
-import { schedule } from "./table/indexes.ts";
+import { releaseFollowers, schedule } from "./table/indexes.ts";
 import { copyOf } from "./table/queries.ts";
 import { NO_ROW } from "./table/rows.ts";
 import { end, type EndedState, endIfQueued, endQueued, hold, rowFor } from "./table/transitions.ts";
@@ -121,6 +121,7 @@ export function dropLane(lane: Lane): void {
   source.pending -= lane.count;
   source.behind.delete(lane);
   source.lanes.delete(lane.key);
+  releaseFollowers(lane, Infinity);
   if (!lane.isHeld) return;
   source.heldLaneCount -= 1;
   group.heldLaneCount -= 1;
@@ -342,6 +343,7 @@ export function requeue(lane: Lane): void {
   unpark(group, lane.turnKey);
   releaseIds(lane);
   context.timers.delete(lane);
+  releaseFollowers(lane, lane.from);
 
   if (!lane.hasHead) group.starved.push(lane);
   else if (lane.isDoomed) group.doomed.push(lane);

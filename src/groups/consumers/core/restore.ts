@@ -28,6 +28,8 @@ export function* restoreGroups(
     group.rateUsedUntilMs = group.tenantRatesFromMs = context.elapsedMs;
     return [...each.sources].map(([at, source]) => [group.sourceAt(at) as Source, source] as const);
   });
+  // The heap of a redriven job depends on the cursor.
+  for (const [source, { value }] of sources) Object.assign(source, value);
   yield* restoreRows(context, shiftMs);
   let count = 0;
   for (const [source, values] of sources) {
@@ -56,9 +58,8 @@ function restoreDiverted(source: Source): void {
   divertInMemory(source, range);
 }
 
-function restoreSource(source: Source, { value, spans }: StoredSource): void {
+function restoreSource(source: Source, { spans }: StoredSource): void {
   const { group } = source;
-  Object.assign(source, value);
   for (const kind of kindsOf(source)) {
     const set = spans[kind];
     if (set === undefined) continue;

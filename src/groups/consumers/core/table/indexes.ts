@@ -5,7 +5,7 @@
 import { firstIndexWhere } from "#base";
 import type { OffsetMap } from "../offset-map.ts";
 import { unpark } from "../ready.ts";
-import type { Group } from "../state.ts";
+import type { Group, Lane } from "../state.ts";
 import {
   copyOf,
   firstHeldOf,
@@ -18,7 +18,7 @@ import {
   textOfName,
 } from "./queries.ts";
 import { turnKeyOf } from "./table.ts";
-import type { RowHeap } from "./row-heap.ts";
+import { RowHeap } from "./row-heap.ts";
 import {
   CONTENT,
   ERROR,
@@ -29,12 +29,14 @@ import {
   IS_APPENDED,
   IS_NEWEST,
   isHeld,
+  KEY_HASH,
   NEXT,
   NO_ROW,
   OFFSET,
   IS_CANCELLING,
   IS_DIVERTED,
   TENANT,
+  PLACE,
   PREVIOUS,
   type Rows,
   TIME_MS,
@@ -194,16 +196,32 @@ export function isFirstOfKey(group: Group, row: number): boolean {
   return key < 0 || firstHeldOf(homeOf(group, row), key) === row;
 }
 
-/** Whether a tenant's redriven job could overtake a job of its key that is not diverted yet, as after a reset. */
-export function mayOvertake(group: Group, row: number): boolean {
+/**
+ * The heap in which a redriven job must wait, because an earlier job of its key may be ahead of the cursor, or not be
+ * diverted yet. A reset can cause that even if the job has already run.
+ */
+export function holdUpOf(group: Group, row: number): RowHeap | undefined {
   const { rows } = group;
-  if (rows.stateOf(row) !== "redriven" || !rows.has(row, IS_DIVERTED)) return false;
-  const { replayedTo, queuedForTenants } = homeOf(group, row);
-  return replayedTo + queuedForTenants > 0 && turnKeyOf(group, row) >= 0;
+  if (!rows.has(row, HAS_LETTER) || turnKeyOf(group, row) < 0) return undefined;
+  const { cursor, redriven, lanes, replayedTo, queuedForTenants } = homeOf(group, row);
+  const isDiverted = rows.has(row, IS_DIVERTED);
+  const mayFollowQueued = queuedForTenants > 0 && rows.stateOf(row) === "redriven";
+  if (isDiverted && replayedTo === 0 && !mayFollowQueued) return undefined;
+  const place = placeOf(rows, row);
+  if (cursor < place) return redriven;
+  // Until they are diverted, the tenant's earlier jobs are in the lane that all tenants share for this key.
+  const shared = isDiverted ? lanes.get(rows.get(row, KEY_HASH)) : undefined;
+  if (shared === undefined || shared.from >= place) return undefined;
+  return (shared.followers ??= new RowHeap(rows, PLACE));
 }
 
-export function waitsForCursor(group: Group, row: number): boolean {
-  return mayOvertake(group, row) && homeOf(group, row).cursor < placeOf(group.rows, row);
+/** Schedules the lane's followers with a place up to `to`. */
+export function releaseFollowers({ followers, source: { group } }: Lane, to: number): void {
+  while (followers?.size && placeOf(group.rows, followers.first) <= to) {
+    const row = followers.first;
+    followers.delete(row);
+    schedule(group, row);
+  }
 }
 
 /** Puts a held row into the heap in which it waits, unless it has a lane or waits behind another row of its key. */
@@ -220,7 +238,10 @@ export function schedule(group: Group, row: number): void {
     group.wakeAt(context.endOfWait(waitMs));
     return;
   }
-  if (rows.has(row, IS_DIVERTED) && !waitsForCursor(group, row)) {
+  const holdUp = holdUpOf(group, row);
+  if (holdUp !== undefined) {
+    holdUp.push(row);
+  } else if (rows.has(row, IS_DIVERTED)) {
     awaitTurn(home, row, isRetry);
   } else {
     (isRetry ? home.due : home.redriven).push(row);
@@ -233,6 +254,7 @@ export function unschedule(group: Group, row: number): void {
   const home = homeOf(group, row);
   const turn = tenantOf(group, row)?.turns[home.partition];
   if (turn?.waiting.delete(row) === true || turn?.due?.delete(row) === true) return;
+  if (home.lanes.get(group.rows.get(row, KEY_HASH))?.followers?.delete(row) === true) return;
   if (group.postponedRows.delete(row)) countSleeping(group, row, -1);
   else if (!group.retryingRows.delete(row) && !home.due.delete(row)) home.redriven.delete(row);
   if (home.due.size === 0) group.dueSources.delete(home);

@@ -1,11 +1,13 @@
-import { HEAP_INDEX, NO_ROW, OFFSET, type Rows, TIME_MS } from "./rows.ts";
+import { type Field, HEAP_INDEX, NO_ROW, OFFSET, type Rows, TIME_MS } from "./rows.ts";
 
-/** A binary heap of rows, earliest `TIME_MS` first. A row is in at most one heap, and keeps its time while it is. */
+/** A binary heap of rows, by `order` and then by `TIME_MS`. A row is in at most one heap, and keeps its time while it is. */
 export class RowHeap {
   readonly #rows: Rows;
+  readonly #order: Field | undefined;
   readonly #items: number[] = [];
 
-  constructor(rows: Rows) {
+  constructor(rows: Rows, order?: Field) {
+    this.#order = order;
     this.#rows = rows;
   }
 
@@ -62,7 +64,9 @@ export class RowHeap {
 
   #precedes(row: number, other: number): boolean {
     const rows = this.#rows;
+    const order = this.#order;
+    const later = order === undefined ? 0 : rows.get(row, order) - rows.get(other, order);
     const laterMs = rows.get(row, TIME_MS) - rows.get(other, TIME_MS);
-    return (laterMs || rows.get(row, OFFSET) - rows.get(other, OFFSET)) < 0;
+    return (later || laterMs || rows.get(row, OFFSET) - rows.get(other, OFFSET)) < 0;
   }
 }

@@ -91,9 +91,10 @@ function checkGroup(group: Group): number {
   const isPlaced = (row: number): boolean => rows.get(row, field.OFFSET) >= 0;
   const hasLetter = (row: number): boolean =>
     rows.has(row, field.HAS_LETTER) && rows.stateOf(row) !== "discarded";
+  const followers = sum(lanes, (lane) => lane.followers?.size ?? 0);
   const counts = {
     rows: [group.rowCount, all.length],
-    scheduled: [sum(heaps, ({ size }) => size), sleeping],
+    scheduled: [sum(heaps, ({ size }) => size) + followers, sleeping],
     evictable: [
       sum(evictable, ({ size }) => size),
       sum(all, (row) => evictable.some((heap) => heap.has(row))),
@@ -136,11 +137,12 @@ function checkRow(group: Group, row: number): void {
 /** Returns whether the row is in a heap. */
 function checkHeld(group: Group, row: number): boolean {
   const { rows, context } = group;
-  const { due, redriven } = homeOf(group, row);
+  const { due, redriven, lanes } = homeOf(group, row);
+  const followers = lanes.get(rows.get(row, field.KEY_HASH))?.followers;
   const isAsleep = group.retryingRows.has(row) || group.postponedRows.has(row);
   const turn = tenantOf(group, row)?.turns[rows.get(row, field.PARTITION)];
   const isInHeap =
-    isAsleep || [due, redriven, turn?.waiting, turn?.due].some((heap) => heap?.has(row));
+    isAsleep || [due, redriven, followers, turn?.waiting, turn?.due].some((heap) => heap?.has(row));
   const isFirst = isFirstOfKey(group, row);
   assert.equal(sourceOf(group, row).held.get(offsetOf(group, row)), row);
   assert.equal(isInHeap, isFirst && !laneOfRow(group, row), "a key's first held job is scheduled");

@@ -2,12 +2,14 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { TENANT_HEADER } from "#base";
 import type { WorkSettings } from "#base";
+import { LANE_LIMITS } from "#groups/consumers/core";
 import { checkIndexes } from "../../core/testing/snapshot.ts";
 import {
   addJob,
   addJobs,
   CALLER,
   cancelId,
+  die,
   finish,
   groupOf,
   idsOf,
@@ -64,6 +66,12 @@ async function countsOf(rig: Rig, tenant?: string): Promise<string> {
   ).counts(KEY, CALLER, { tenant });
   return [waiting, delayed, active, retrying, dead].join();
 }
+
+async function resetTo(rig: Rig, offset: number): Promise<void> {
+  await (await rig.consumers.loaded()).reset({ ...KEY, offsets: [{ partition: 0, offset }] });
+}
+
+const withLanesFor = (groupLanesMax: number) => ({ laneLimits: { ...LANE_LIMITS, groupLanesMax } });
 
 const keyed = (key: string) => ({ record: { key: bytes(key), value: bytes("job") } });
 
@@ -162,8 +170,7 @@ describe("tenants take turns", () => {
       await addJob(rig, "plain", keyed("k"));
       await addJob(rig, "replayed", { tenant: "a", ...keyed("k") });
       await drain(rig);
-      const table = await rig.consumers.loaded();
-      await table.reset({ ...KEY, offsets: [{ partition: 0, offset: 1 }] });
+      await resetTo(rig, 1);
       const first = await leaseJobs(rig, isCursorAhead ? 9 : 1);
       assert.equal(idsOf(first), "plain");
       await retry(rig, { jobId: "redriven" });
@@ -175,6 +182,61 @@ describe("tenants take turns", () => {
     });
   }
 
+  for (const tenant of [undefined, "a"]) {
+    for (const outcome of ["fail", "release"] as const) {
+      const title = `after "${outcome}" either, ${tenant ? "with" : "without"} a tenant`;
+      testQueue(`and a redriven job does not overtake a replayed one ${title}`, async (rig) => {
+        await addJob(rig, "redriven", { tenant, ...keyed("k") });
+        await die(rig);
+        await addJob(rig, "plain");
+        await addJob(rig, "replayed", { tenant, ...keyed("k") });
+        await drain(rig);
+        await retry(rig, { jobId: "redriven" });
+        const [lease = assert.fail()] = await leaseJobs(rig, 1);
+        await rig.report(resultOf(lease, outcome, { delayMs: 1_000 }));
+        await resetTo(rig, 1);
+        await rig.pass(1_000);
+        assert.equal(await drain(rig), "plain replayed redriven");
+      });
+    }
+  }
+
+  testQueue("and a retry that waits for the cursor is not passed over", async (rig) => {
+    await addJob(rig, "early", keyed("k"));
+    await addJob(rig, "late");
+    await die(rig, 2);
+    await addJob(rig, "replayed", keyed("k"));
+    await drain(rig);
+    await retry(rig, { jobId: "early" });
+    const [lease = assert.fail()] = await leaseJobs(rig, 1);
+    await rig.report(resultOf(lease, "fail", { delayMs: 1_000 }));
+    await addJob(rig, "between");
+    await retry(rig, { jobId: "late" });
+    await resetTo(rig, 2);
+    await rig.pass(1_000);
+    assert.equal(await drain(rig), "replayed early between late");
+  });
+
+  testQueue("and redriven jobs take no lanes while they wait behind a retry", async (rig) => {
+    const tenants = ["a", "b", "c", "d"];
+    await rig.failOver(withLanesFor(tenants.length));
+    for (const tenant of tenants) await addJob(rig, tenant, { tenant, ...keyed("k") });
+    await die(rig, tenants.length);
+    await addJobs(rig, "n", 2, keyed("k"));
+    await drain(rig);
+    await resetTo(rig, tenants.length);
+    const [lease = assert.fail()] = await leaseJobs(rig, 1);
+    await rig.report(resultOf(lease, "fail", { delayMs: 1_000 }));
+    for (const jobId of tenants) await retry(rig, { jobId });
+    assert.equal(await drain(rig), "");
+    await addJob(rig, "other", { tenant: "e" });
+    assert.equal(await drain(rig), "other");
+    checkIndexes((await groupOf(rig)).context);
+    assert.ok(await cancelId(rig, "b"));
+    await rig.pass(1_000);
+    assert.equal(await drain(rig), "n0 n1 a c d");
+  });
+
   testQueue(
     "and a reset keeps the order of a key, although the replayed jobs have no rows",
     async (rig) => {
@@ -183,9 +245,7 @@ describe("tenants take turns", () => {
       await rig.pass(25 * 3_600_000);
       await rig.pass(1_000);
       assert.equal(await statesOfIds(rig, "a0"), "unknown");
-      await (
-        await rig.consumers.loaded()
-      ).reset({ ...KEY, offsets: [{ partition: 0, offset: 0 }] });
+      await resetTo(rig, 0);
       await rig.failOver();
       await addJob(rig, "a2", { tenant: "a", ...keyed("k") });
       assert.equal(await drain(rig), "a0 a1 a2");
@@ -297,6 +357,22 @@ describe("a tenant at its limit delays no other", () => {
     assert.equal(await drain(rig, 9, limit), "");
     await rig.pass(8_000);
     assert.equal(await drain(rig, 9, limit), "a0");
+  });
+
+  testQueue("with redriven jobs that have waited for the cursor after a reset", async (rig) => {
+    await rig.failOver(withLanesFor(4));
+    for (const id of "abcde") await addJob(rig, id, { tenant: "a", ...keyed(id) });
+    await die(rig, 4);
+    await die(rig);
+    await addJob(rig, "replayed");
+    await drain(rig);
+    await resetTo(rig, 5);
+    for (const jobId of "abcde") await retry(rig, { jobId });
+    const limit = { tenantConcurrency: 1 };
+    assert.equal(await drain(rig, 1, limit), "replayed");
+    assert.equal(idsOf(await leaseJobs(rig, 9, limit)), "a");
+    await addJob(rig, "other", { tenant: "b" });
+    assert.equal(await drain(rig, 9, limit), "other");
   });
 
   test("the limits need a queue whose order allows turns", () =>
