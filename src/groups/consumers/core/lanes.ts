@@ -19,6 +19,9 @@ import { copyOf } from "./table/queries.ts";
 import { NO_ROW } from "./table/rows.ts";
 import { end, type EndedState, endIfQueued, endQueued, hold, rowFor } from "./table/transitions.ts";
 
+/** Bounds the spans that `forgetRange` stores in one entry. Only a range of deleted records can have more. */
+const SPARED_RANGES_MAX = 2_048;
+
 /** The key of the lane to which a record belongs. */
 export function laneKeyOf({ order }: Group, offset: number, hash: number): number {
   if (order === "partition") return 0;
@@ -306,9 +309,17 @@ export function isWaiting(lane: Lane): boolean {
   return isRetry(lane) || lane.isDoomed || lane.list === lane.source.group.deferred;
 }
 
-/** Notes that records in the range were deleted or erased before the group had finished them. */
+/**
+ * Notes that records in the range were deleted or erased before the group had finished them. Diverted jobs look like
+ * gaps, so the range can include some. Their rows decide their outcomes.
+ */
 export function forgetRange(source: Source, range: GroupRange): void {
-  addSpan(source, "forgotten", range);
+  let { from } = range;
+  for (const diverted of source.diverted.within(from, range.to, SPARED_RANGES_MAX)) {
+    addSpan(source, "forgotten", { from, to: diverted.from });
+    from = diverted.to;
+  }
+  addSpan(source, "forgotten", { from, to: range.to });
   if (source.rows.size > 0) source.suspects.add(range);
 }
 

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { TENANT_HEADER } from "#base";
 import type { WorkSettings } from "#base";
 import { LANE_LIMITS } from "#groups/consumers/core";
+import { ENDED_ROW_MS } from "../../core/table/eviction.ts";
 import { checkIndexes } from "../../core/testing/snapshot.ts";
 import {
   addJob,
@@ -18,6 +19,7 @@ import {
   openQueue,
   reportOf,
   retry,
+  statesOf,
   statesOfIds,
   withRoomFor,
 } from "../testing/jobs.ts";
@@ -91,6 +93,24 @@ describe("tenants take turns", () => {
     await rig.report(...running.map((lease) => resultOf(lease)));
     assert.equal(idsOf(await leaseJobs(rig, 1)), "job");
   });
+
+  test("a job between erased records is still finished after its row has expired", () =>
+    withRig(async (rig) => {
+      await openQueue(rig);
+      for (const id of ["a", "b"]) {
+        await addJob(rig, `erased-${id}`);
+        await addJob(rig, id, { tenant: id });
+      }
+      const topicId = rig.topics.named(KEY.topic)?.id ?? 0;
+      await rig.replica.eraser.eraseAll(
+        [0, 2].map((from) => ({ topicId, partition: 0, from, to: from + 1 })),
+      );
+      await rig.consumers.settle();
+      assert.equal(await drain(rig), "a b");
+      await rig.pass(2 * ENDED_ROW_MS);
+      assert.equal(await statesOfIds(rig, "a", "b"), "unknown unknown");
+      assert.equal(await statesOf(rig), "unknown finished unknown finished");
+    }));
 
   testQueue("and the jobs without a tenant count as one", async (rig) => {
     await addJobs(rig, "a", 4, { tenant: "a" });
