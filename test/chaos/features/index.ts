@@ -17,6 +17,7 @@ import { payments } from "./payments.ts";
 import { queues } from "./queues.ts";
 import { quotas } from "./quotas.ts";
 import { schemas } from "./schemas.ts";
+import { tenants } from "./tenants.ts";
 import { tiering } from "./tiering.ts";
 import { transactions } from "./transactions.ts";
 
@@ -33,6 +34,7 @@ export const FEATURES: readonly Feature[] = [
   delays,
   jobIds,
   queues,
+  tenants,
   quotas,
   erasure,
   compaction,

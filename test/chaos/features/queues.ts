@@ -10,32 +10,20 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { hasCode, PRIORITIES } from "../../../src/base/index.ts";
-import type { Client, JobCounts, Queue, QueueWorker } from "../../../src/clients/node/index.ts";
+import type { JobCounts } from "../../../src/clients/node/index.ts";
 import { perMinute } from "../minimums.ts";
-import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
-import { deleteTopic, persist } from "./rounds.ts";
+import { endsOf, inNewQueues, type NumberQueue, whileWorking, WORKER } from "./queue-rounds.ts";
+import { persist } from "./rounds.ts";
 
 const KINDS = ["plain", "flaky", "dying", "delayed"] as const;
 const JOBS_PER_ROUND = 12;
-const REST_MS = 2_000;
-const WAIT_MS = 5_000;
 const SHORT_DELAY_MS = 500;
 const LONG_DELAY_MS = 3_600_000;
-/** Longer than an outage, because a call that was given up could add a job after the first one has ended. */
-const CALL_MS = 120_000;
-/** With unlimited attempts, a job does not die of the leases that the faults make expire. */
-const WORKER = {
-  ...{ concurrency: 4, leaseMs: 5_000, attempts: Infinity },
-  backoff: { delayMsMin: 100, delayMsMax: 500 },
-  onError: () => undefined,
-};
 const NONE: JobCounts = { waiting: 0, delayed: 0, active: 0, retrying: 0, dead: 0 };
 const FINISHED = "finished jobs of a queue";
 const REDRIVEN = "redriven jobs of a queue";
 const CANCELLED = "jobs cancelled in bulk";
-
-type Round = (scene: Scene, queue: Queue<number>) => Promise<void>;
 
 export interface JobHistory {
   readonly kind: (typeof KINDS)[number];
@@ -59,33 +47,16 @@ export function queues(scene: Scene): Part {
   return {
     needs: { [FINISHED]: modest(3), [REDRIVEN]: modest(0.5), [CANCELLED]: modest(2) },
     async run() {
-      await using client = scene.lab.client(CALL_MS, Infinity);
       await Promise.all([
-        inNewQueues(scene, client, "mails", runJobs),
-        inNewQueues(scene, client, "campaigns", cancelJobs),
+        inNewQueues(scene, { prefix: "mails" }, runJobs),
+        inNewQueues(scene, { prefix: "campaigns" }, cancelJobs),
       ]);
     },
   };
 }
 
-async function inNewQueues(
-  scene: Scene,
-  client: Client,
-  prefix: string,
-  round: Round,
-): Promise<void> {
-  for (let number = 0; !scene.signal.aborted; number++) {
-    await waitUnless(REST_MS, scene.signal);
-    const name = `${prefix}-${number}`;
-    const queue = await persist(scene, () => client.queue<number>(name));
-    await round(scene, queue);
-    await deleteTopic(scene, client, name);
-    await deleteTopic(scene, client, `${name}.${queue.group}.dead`);
-  }
-}
-
 /** The dying jobs share a key, and half of the rounds redrive them one by one, latest first. */
-async function runJobs(scene: Scene, queue: Queue<number>): Promise<void> {
+async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
   const { journal } = scene;
   const kindOf = (number: number) => KINDS[number % KINDS.length] ?? "plain";
   const jobs = newJobs().map((job) => ({
@@ -129,7 +100,7 @@ async function runJobs(scene: Scene, queue: Queue<number>): Promise<void> {
 }
 
 /** No worker runs before the cancellation, so the jobs cannot change their states. */
-async function cancelJobs(scene: Scene, queue: Queue<number>): Promise<void> {
+async function cancelJobs(scene: Scene, queue: NumberQueue): Promise<void> {
   const { journal } = scene;
   const jobs = newJobs().map((job) => ({
     ...job,
@@ -177,29 +148,6 @@ function newJobs() {
   });
 }
 
-/** Fails if the worker does, and then closes it. */
-async function whileWorking<T>(worker: QueueWorker, steps: () => Promise<T>): Promise<T> {
-  const result = steps();
-  try {
-    return await Promise.race([result, worker.done.then(() => result)]);
-  } finally {
-    await worker.close({ timeoutMs: 0 }).catch(() => undefined);
-  }
-}
-
-function endsOf(
-  scene: Scene,
-  queue: Queue<number>,
-  jobs: readonly { readonly id: string }[],
-): Promise<string[]> {
-  const options = { timeoutMs: WAIT_MS };
-  const endOf = async (jobId: string): Promise<string> => {
-    const { state } = await queue.wait(jobId, options);
-    return state;
-  };
-  return Promise.all(jobs.map(({ id }) => persist(scene, () => endOf(id))));
-}
-
 function redrive(scene: Scene, call: () => Promise<unknown>): Promise<unknown> {
   return persist(scene, () => {
     return call().catch((error: unknown) => {
@@ -211,7 +159,7 @@ function redrive(scene: Scene, call: () => Promise<unknown>): Promise<unknown> {
   });
 }
 
-async function checkCounts(scene: Scene, queue: Queue<number>, expected: JobCounts): Promise<void> {
+async function checkCounts(scene: Scene, queue: NumberQueue, expected: JobCounts): Promise<void> {
   const counts = await persist(scene, () => queue.counts());
   if (isDeepStrictEqual({ ...counts }, expected)) return;
   const message = `${queue.name} has ${JSON.stringify(counts)}, not ${JSON.stringify(expected)}`;

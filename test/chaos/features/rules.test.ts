@@ -16,6 +16,7 @@ import { FetchJudge } from "./follower-reads.ts";
 import { brokenRules } from "./job-ids.ts";
 import { Commits } from "./kafka-groups.ts";
 import { brokenBulkRules, brokenJobRules } from "./queues.ts";
+import { brokenTenantRules } from "./tenants.ts";
 import { checkLast } from "./transactions.ts";
 
 /** The rules that were violated since the last call. */
@@ -244,4 +245,22 @@ test("a bulk cancellation stops all its jobs, and counts them unless it was repe
   assert.deepEqual(rules({ returned: 3, calls: 2 }), ["queue-counts"]);
   assert.deepEqual(rules({ states: ["cancelled", "waiting"] }), ["bulk-cancel"]);
   assert.deepEqual(rules({ hasRun: true }), ["bulk-cancel"]);
+});
+
+test("a tenant's job ends once, with its result, unless its tenant was cancelled", () => {
+  const finished = { state: "finished", result: 7 };
+  const cancelled = { state: "cancelled", result: undefined };
+  const rules = (changes: object): string[] => [
+    ...brokenTenantRules({
+      ...{ tenant: "a", result: 7, handled: ["a", "a"], found: finished, outcomes: [finished] },
+      ...changes,
+    }),
+  ];
+  const left = { tenant: "leaving", handled: [], found: cancelled, outcomes: [] };
+  assert.deepEqual([rules({}), rules(left)], [[], []]);
+  assert.deepEqual(rules({ handled: ["a", undefined] }), ["tenant-job"]);
+  assert.deepEqual(rules({ ...left, handled: ["leaving"] }), ["tenant-job"]);
+  assert.deepEqual(rules({ found: { ...finished, result: 8 } }), ["job-result"]);
+  assert.deepEqual(rules({ outcomes: [] }), ["job-outcomes"]);
+  assert.deepEqual(rules({ outcomes: [finished, finished] }), ["job-outcomes"]);
 });
