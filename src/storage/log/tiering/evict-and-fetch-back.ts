@@ -253,11 +253,12 @@ export class Moves {
     await writer.end();
   }
 
-  #writeList(rows: ColdRow[]): Promise<void> {
+  async #writeList(rows: ColdRow[]): Promise<void> {
     this.#mayHaveList = true;
     for (const { cold } of this.#deps.segments.all) if (cold !== undefined) rows.push(cold);
     rows.sort((a, b) => a.head.firstIndex - b.head.firstIndex);
-    return writeColdList(this.#deps.options, { installIndex: 0, rows });
+    await writeColdList(this.#deps.options, { installIndex: 0, rows });
+    this.#mayHaveList = rows.length > 0;
   }
 
   /**

@@ -562,6 +562,19 @@ test("checking a .kept file does not undo the link that a concurrent merge has s
   assert.equal(row?.head.previousFirstIndex, 1);
 });
 
+test("a merge leaves no cold.list once all segments are fetched back", async () => {
+  const { rig, disk, start, upload } = await evicted();
+  start(0);
+  await settle(rig.log);
+  addBusy(rig, 120);
+  removeBusy(rig);
+  await upload();
+  const { segmentCount } = rig.log.entries;
+  await rig.log.retention.reclaim.run();
+  assert.ok(rig.log.entries.segmentCount < segmentCount, "segments were merged");
+  assert.ok(!namesOn(disk).includes("cold.list"));
+});
+
 test("a log opens if 0.5.0 has left a link to a merged segment in cold.list", async () => {
   const made = await tiered();
   const { rig, disk } = made;
