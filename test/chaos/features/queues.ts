@@ -19,7 +19,8 @@ import { persist } from "./rounds.ts";
 const KINDS = ["plain", "flaky", "dying", "delayed"] as const;
 const JOBS_PER_ROUND = 12;
 const SHORT_DELAY_MS = 500;
-const LONG_DELAY_MS = 3_600_000;
+/** Longer than any jump of a clock. */
+const LONG_DELAY_MS = 7 * 24 * 3_600_000;
 const NONE: JobCounts = { waiting: 0, delayed: 0, active: 0, retrying: 0, dead: 0 };
 const FINISHED = "finished jobs of a queue";
 const REDRIVEN = "redriven jobs of a queue";
