@@ -119,7 +119,9 @@ export class GroupRecords implements RecordsOwner {
   problemOf(source: Source): ProglogError | undefined {
     const { partition } = source;
     const records = partition === DEAD_LETTERS ? this.#letters : this.#partitions.get(partition);
-    return records?.problemOf(source);
+    // The topic's deletion can commit together with the entry that a response waits for.
+    const exists = records && this.#deps.topics.withId(records.log.topicId) !== undefined;
+    return exists ? records.problemOf(source) : undefined;
   }
 
   /** Calls `listener` after each commit to the topic, until `unwatch`. Call it again after partitions are added. */

@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   concatBytes,
   encodeBatch,
+  problemOf,
   putVarint,
   replaceRecords,
   varintSize,
@@ -123,6 +125,23 @@ test("a partition waits at a damaged batch, says why, and continues after its er
     assert.deepEqual(rig.events, ["consumer.read-failed", "consumer.records-skipped"]);
     assert.equal(rig.summary.waits, undefined);
   }, 2));
+
+test("deleting a topic with a damaged batch does not reload the other groups", async () => {
+  for (let turns = 0; turns < 4; turns++) {
+    await withRig(async (rig) => {
+      await rig.produce(["a"]);
+      await rig.topics.appendBatch(lz4Batch(2, bytes("this is not lz4")), { to: TO });
+      const result = resultOf(await rig.leaseOne(POLL));
+      const waiting = rig.lease(POLL).catch(problemOf);
+      await rig.until(() => rig.events.includes("consumer.read-failed"));
+      const reporting = rig.report(result).catch(problemOf);
+      for (let turn = 0; turn < turns; turn++) await nextTurn();
+      await Promise.all([rig.deleteTopic(TO.topic), reporting, waiting]);
+      await nextTurn();
+      assert.ok(!rig.events.includes("consumer.state-reloaded"), `after ${turns} turns`);
+    });
+  }
+});
 
 test("a record that no answer can have holds its lane, or becomes a dead letter", () =>
   withRig(async (rig) => {
