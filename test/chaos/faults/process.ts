@@ -5,6 +5,8 @@ import type { Fault } from "./stage.ts";
 
 const HOUR_MS = 3_600_000;
 const JUMPS_MS = [HOUR_MS, -HOUR_MS, 24 * HOUR_MS, -24 * HOUR_MS, 5_000, -5_000];
+/** A busy server reads its clock file late. */
+const CLOCK_NOTICED_MS = 2_000;
 const STOP_PATIENCE_MS = 20_000;
 const READY_PATIENCE_MS = 15_000;
 
@@ -90,6 +92,8 @@ export const PROCESS_FAULTS: readonly Fault[] = [
       stage.holding("clock-jump", async (place) => {
         const jumpMs = JUMPS_MS[below(stage.random, JUMPS_MS.length)] ?? 0;
         stage.target += ` by ${jumpMs / 1_000} s`;
+        const isDayAhead = jumpMs >= 24 * HOUR_MS;
+        if (isDayAhead) stage.lab.dayAheadUntilMs = Infinity;
         setClock(place.clockFile, jumpMs);
         await stage.hold(500, 4_000);
         // Other faults overlap: the server may be killed and restarted with the wrong time.
@@ -99,6 +103,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
           await stage.hold(500, 2_000);
         }
         setClock(place.clockFile, 0);
+        if (isDayAhead) stage.lab.dayAheadUntilMs = performance.now() + CLOCK_NOTICED_MS;
       }),
   },
 ];

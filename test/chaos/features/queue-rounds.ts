@@ -38,6 +38,12 @@ export async function inNewQueues(
   }
 }
 
+/** Returns whether the jobs that have ended since this call may be forgotten, as they are after a day. */
+export function watchExpiry({ lab }: Scene): () => boolean {
+  const sinceMs = performance.now();
+  return () => lab.dayAheadUntilMs >= sinceMs;
+}
+
 /** Fails if the worker does, and then closes it. */
 export async function whileWorking<T>(worker: QueueWorker, steps: () => Promise<T>): Promise<T> {
   const result = steps();

@@ -13,7 +13,14 @@ import { hasCode, PRIORITIES } from "../../../src/base/index.ts";
 import type { JobCounts } from "../../../src/clients/node/index.ts";
 import { perMinute } from "../minimums.ts";
 import type { Part, Scene } from "./feature.ts";
-import { endsOf, inNewQueues, type NumberQueue, whileWorking, WORKER } from "./queue-rounds.ts";
+import {
+  endsOf,
+  inNewQueues,
+  type NumberQueue,
+  watchExpiry,
+  whileWorking,
+  WORKER,
+} from "./queue-rounds.ts";
 import { persist } from "./rounds.ts";
 
 const KINDS = ["plain", "flaky", "dying", "delayed"] as const;
@@ -32,6 +39,7 @@ export interface JobHistory {
   readonly ends: readonly string[];
   readonly isIntact: boolean;
   readonly hasSucceeded: boolean;
+  readonly mayBeForgotten?: boolean;
 }
 
 /** The jobs in one state. */
@@ -41,6 +49,7 @@ export interface BulkHistory {
   readonly calls: number;
   readonly states: readonly (string | undefined)[];
   readonly hasRun: boolean;
+  readonly mayBeForgotten?: boolean;
 }
 
 export function queues(scene: Scene): Part {
@@ -59,6 +68,7 @@ export function queues(scene: Scene): Part {
 /** The dying jobs share a key, and half of the rounds redrive them one by one, latest first. */
 async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
   const { journal } = scene;
+  const mayBeForgotten = watchExpiry(scene);
   const kindOf = (number: number) => KINDS[number % KINDS.length] ?? "plain";
   const jobs = newJobs().map((job) => ({
     ...job,
@@ -91,6 +101,7 @@ async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
     const history: JobHistory = {
       ...{ kind: kindOf(data), ends: ends.map((states) => states[data] ?? "") },
       ...{ isIntact: !damaged.has(id), hasSucceeded: succeeded.has(data) },
+      mayBeForgotten: mayBeForgotten(),
     };
     for (const rule of brokenJobRules(history)) {
       journal.violate(rule, `${queue.name}, ${id}: ${JSON.stringify(history)}`);
@@ -103,6 +114,7 @@ async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
 /** No worker runs before the cancellation, so the jobs cannot change their states. */
 async function cancelJobs(scene: Scene, queue: NumberQueue): Promise<void> {
   const { journal } = scene;
+  const mayBeForgotten = watchExpiry(scene);
   const jobs = newJobs().map((job) => ({
     ...job,
     delayMs: job.data % 4 === 0 ? LONG_DELAY_MS : undefined,
@@ -135,7 +147,11 @@ async function cancelJobs(scene: Scene, queue: NumberQueue): Promise<void> {
   await checkCounts(scene, queue, NONE);
 
   for (const { own, ...result } of results) {
-    const history: BulkHistory = { ...result, hasRun: own.some(({ data }) => handled.has(data)) };
+    const history: BulkHistory = {
+      ...result,
+      hasRun: own.some(({ data }) => handled.has(data)),
+      mayBeForgotten: mayBeForgotten(),
+    };
     for (const rule of brokenBulkRules(history)) {
       journal.violate(rule, `${queue.name}: ${JSON.stringify(history)}`);
     }
@@ -168,14 +184,16 @@ async function checkCounts(scene: Scene, queue: NumberQueue, expected: JobCounts
 }
 
 export function* brokenJobRules(history: JobHistory): Generator<string> {
-  const { kind, ends, isIntact, hasSucceeded } = history;
+  const { kind, isIntact, hasSucceeded, mayBeForgotten } = history;
+  const ends = history.ends.map((end) => (mayBeForgotten && end === "unknown" ? "finished" : end));
   const expected = [kind === "dying" ? "dead" : "finished", "finished"];
   if (!hasSucceeded || !isDeepStrictEqual(ends, expected)) yield "queue-outcome";
   if (!isIntact) yield "queue-data";
 }
 
 export function* brokenBulkRules(history: BulkHistory): Generator<string> {
-  const { returned, calls, states, hasRun } = history;
+  const { returned, calls, hasRun, mayBeForgotten } = history;
+  const states = history.states.map((state) => state ?? (mayBeForgotten && "cancelled"));
   if (hasRun || states.some((state) => state !== "cancelled")) yield "bulk-cancel";
   if (calls === 1 ? returned !== states.length : returned > states.length) yield "queue-counts";
 }

@@ -231,6 +231,8 @@ test("a queue's job succeeds after its failure or its redrive, and keeps its dat
   assert.deepEqual(rules({ ends: ["dead", "dead"] }), ["queue-outcome"]);
   assert.deepEqual(rules({ kind: "plain" }), ["queue-outcome"]);
   assert.deepEqual(rules({ isIntact: false }), ["queue-data"]);
+  assert.deepEqual(rules({ ends: ["dead", "unknown"] }), ["queue-outcome"]);
+  assert.deepEqual(rules({ ends: ["dead", "unknown"], mayBeForgotten: true }), []);
 });
 
 test("a bulk cancellation stops all its jobs, and counts them unless it was repeated", () => {
@@ -245,6 +247,8 @@ test("a bulk cancellation stops all its jobs, and counts them unless it was repe
   assert.deepEqual(rules({ returned: 3, calls: 2 }), ["queue-counts"]);
   assert.deepEqual(rules({ states: ["cancelled", "waiting"] }), ["bulk-cancel"]);
   assert.deepEqual(rules({ hasRun: true }), ["bulk-cancel"]);
+  assert.deepEqual(rules({ states: ["cancelled", undefined] }), ["bulk-cancel"]);
+  assert.deepEqual(rules({ states: ["cancelled", undefined], mayBeForgotten: true }), []);
 });
 
 test("a tenant's job ends once, with its result, unless its tenant was cancelled", () => {
@@ -261,6 +265,8 @@ test("a tenant's job ends once, with its result, unless its tenant was cancelled
   assert.deepEqual(rules({ handled: ["a", undefined] }), ["tenant-job"]);
   assert.deepEqual(rules({ ...left, handled: ["leaving"] }), ["tenant-job"]);
   assert.deepEqual(rules({ found: { ...finished, result: 8 } }), ["job-result"]);
+  assert.deepEqual(rules({ found: {} }), ["job-result"]);
+  assert.deepEqual(rules({ found: {}, mayBeForgotten: true }), []);
   assert.deepEqual(rules({ outcomes: [] }), ["job-outcomes"]);
   assert.deepEqual(rules({ outcomes: [finished, finished] }), ["job-outcomes"]);
 });

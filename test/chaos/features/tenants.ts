@@ -9,7 +9,14 @@
 import { isDeepStrictEqual } from "node:util";
 import { perMinute } from "../minimums.ts";
 import type { Part, Scene } from "./feature.ts";
-import { endsOf, inNewQueues, type NumberQueue, whileWorking, WORKER } from "./queue-rounds.ts";
+import {
+  endsOf,
+  inNewQueues,
+  type NumberQueue,
+  watchExpiry,
+  whileWorking,
+  WORKER,
+} from "./queue-rounds.ts";
 import { persist } from "./rounds.ts";
 
 const CANCELLED_TENANT = "leaving";
@@ -30,6 +37,7 @@ export interface TenantJobHistory {
   readonly handled: readonly (string | undefined)[];
   readonly found: End;
   readonly outcomes: readonly End[];
+  readonly mayBeForgotten?: boolean;
 }
 
 export function tenants(scene: Scene): Part {
@@ -40,6 +48,7 @@ export function tenants(scene: Scene): Part {
 }
 
 async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
+  const mayBeForgotten = watchExpiry(scene);
   const jobs = Array.from({ length: JOBS_PER_ROUND }, (_, data) => {
     return { id: `job-${data}`, data, tenant: TENANTS[data % TENANTS.length] ?? "" };
   });
@@ -65,6 +74,7 @@ async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
       ...{ tenant, result: resultOf(data), handled: handled[data] ?? [] },
       found: endOf(await persist(scene, () => queue.get(id))),
       outcomes: outcomes.filter((outcome) => outcome.id === id).map(endOf),
+      mayBeForgotten: mayBeForgotten(),
     };
     for (const rule of brokenTenantRules(history)) {
       scene.journal.violate(rule, `${queue.name}, ${id}: ${JSON.stringify(history)}`);
@@ -86,10 +96,11 @@ function endOf(job: { readonly state: string; readonly result?: unknown } | unde
 }
 
 export function* brokenTenantRules(history: TenantJobHistory): Generator<string> {
-  const { tenant, result, handled, found, outcomes } = history;
+  const { tenant, result, handled, found, outcomes, mayBeForgotten } = history;
   const isCancelled = tenant === CANCELLED_TENANT;
   const end = isCancelled ? endOf({ state: "cancelled" }) : { state: "finished", result };
   if (!isDeepStrictEqual([...new Set(handled)], isCancelled ? [] : [tenant])) yield "tenant-job";
-  if (!isDeepStrictEqual(found, end)) yield "job-result";
+  const isForgotten = mayBeForgotten === true && found.state === undefined;
+  if (!isForgotten && !isDeepStrictEqual(found, end)) yield "job-result";
   if (!isDeepStrictEqual(outcomes, isCancelled ? [] : [end])) yield "job-outcomes";
 }
