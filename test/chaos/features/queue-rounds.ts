@@ -16,20 +16,18 @@ export const WORKER = {
   onError: () => undefined,
 };
 
-export type NumberQueue = Queue<number, number, number | void>;
-
 /** Release 0.9.0 stores no outcomes, so a queue with `outcomes` waits for the upgrade. */
 export async function inNewQueues(
   scene: Scene,
   { prefix, outcomes }: { readonly prefix: string; readonly outcomes?: true },
-  round: (scene: Scene, queue: NumberQueue) => Promise<void>,
+  round: (scene: Scene, queue: Queue<number>) => Promise<void>,
 ): Promise<void> {
   await using client = scene.lab.client(CALL_MS, Infinity);
   for (let number = 0; !scene.signal.aborted; number++) {
     await waitUnless(REST_MS, scene.signal);
     if (outcomes && !scene.lab.isUpgraded) continue;
     const topic = `${prefix}-${number}`;
-    const queue: NumberQueue = await persist(scene, () => client.queue(topic, { outcomes }));
+    const queue: Queue<number> = await persist(scene, () => client.queue(topic, { outcomes }));
     await round(scene, queue);
     const group = { topic, name: queue.group };
     for (const name of [topic, deadTopicOf(group), ...(outcomes ? [outcomesTopicOf(group)] : [])]) {
@@ -56,7 +54,7 @@ export async function whileWorking<T>(worker: QueueWorker, steps: () => Promise<
 
 export function endsOf(
   scene: Scene,
-  queue: NumberQueue,
+  queue: Queue<number>,
   jobs: readonly { readonly id: string }[],
 ): Promise<string[]> {
   const options = { timeoutMs: WAIT_MS };

@@ -10,17 +10,10 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { hasCode, PRIORITIES } from "../../../src/base/index.ts";
-import type { JobCounts } from "../../../src/clients/node/index.ts";
+import type { JobCounts, Queue } from "../../../src/clients/node/index.ts";
 import { perMinute } from "../minimums.ts";
 import type { Part, Scene } from "./feature.ts";
-import {
-  endsOf,
-  inNewQueues,
-  type NumberQueue,
-  watchExpiry,
-  whileWorking,
-  WORKER,
-} from "./queue-rounds.ts";
+import { endsOf, inNewQueues, watchExpiry, whileWorking, WORKER } from "./queue-rounds.ts";
 import { persist } from "./rounds.ts";
 
 const KINDS = ["plain", "flaky", "dying", "delayed"] as const;
@@ -66,7 +59,7 @@ export function queues(scene: Scene): Part {
 }
 
 /** The dying jobs share a key, and half of the rounds redrive them one by one, latest first. */
-async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
+async function runJobs(scene: Scene, queue: Queue<number>): Promise<void> {
   const { journal } = scene;
   const mayBeForgotten = watchExpiry(scene);
   const kindOf = (number: number) => KINDS[number % KINDS.length] ?? "plain";
@@ -112,7 +105,7 @@ async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
 }
 
 /** No worker runs before the cancellation, so the jobs cannot change their states. */
-async function cancelJobs(scene: Scene, queue: NumberQueue): Promise<void> {
+async function cancelJobs(scene: Scene, queue: Queue<number>): Promise<void> {
   const { journal } = scene;
   const mayBeForgotten = watchExpiry(scene);
   const jobs = newJobs().map((job) => ({
@@ -176,7 +169,7 @@ function redrive(scene: Scene, call: () => Promise<unknown>): Promise<unknown> {
   });
 }
 
-async function checkCounts(scene: Scene, queue: NumberQueue, expected: JobCounts): Promise<void> {
+async function checkCounts(scene: Scene, queue: Queue<number>, expected: JobCounts): Promise<void> {
   const counts = await persist(scene, () => queue.counts());
   if (isDeepStrictEqual({ ...counts }, expected)) return;
   const message = `${queue.name} has ${JSON.stringify(counts)}, not ${JSON.stringify(expected)}`;

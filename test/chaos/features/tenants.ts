@@ -7,16 +7,10 @@
  * - job-outcomes: the stream of outcomes has the same end and result, exactly once. It only counts cancelled jobs.
  */
 import { isDeepStrictEqual } from "node:util";
+import type { Queue } from "../../../src/clients/node/index.ts";
 import { perMinute } from "../minimums.ts";
 import type { Part, Scene } from "./feature.ts";
-import {
-  endsOf,
-  inNewQueues,
-  type NumberQueue,
-  watchExpiry,
-  whileWorking,
-  WORKER,
-} from "./queue-rounds.ts";
+import { endsOf, inNewQueues, watchExpiry, whileWorking, WORKER } from "./queue-rounds.ts";
 import { persist } from "./rounds.ts";
 
 const CANCELLED_TENANT = "leaving";
@@ -47,7 +41,7 @@ export function tenants(scene: Scene): Part {
   };
 }
 
-async function runJobs(scene: Scene, queue: NumberQueue): Promise<void> {
+async function runJobs(scene: Scene, queue: Queue<number>): Promise<void> {
   const mayBeForgotten = watchExpiry(scene);
   const jobs = Array.from({ length: JOBS_PER_ROUND }, (_, data) => {
     return { id: `job-${data}`, data, tenant: TENANTS[data % TENANTS.length] ?? "" };
