@@ -9,7 +9,8 @@ const LOOK_MS = 20;
 const PATIENCE_MS = 30_000;
 
 interface ClusterOptions {
-  /** A command that runs Node. */
+  /** A command that runs the first server's Node. */
+  readonly wrapper?: readonly string[] | undefined;
   /** The `proglog/agent` of another version. */
   readonly agentUrl?: string | undefined;
   /** A client's certificate, if the servers require one. */
@@ -31,7 +32,7 @@ export class AgentCluster implements AsyncDisposable {
     directory: string,
     count = 3,
     more: Partial<AgentConfig> | ((at: number) => Partial<AgentConfig>) = {},
-    { agentUrl, tls }: ClusterOptions = {},
+    { wrapper, agentUrl, tls }: ClusterOptions = {},
   ): Promise<AgentCluster> {
     const servers: AgentServer[] = [];
     const cluster = new AgentCluster(servers, tls);
@@ -45,7 +46,7 @@ export class AgentCluster implements AsyncDisposable {
         const server = await AgentServer.start(
           join(directory, nodeName),
           settings,
-          undefined,
+          bootstrap ? wrapper : undefined,
           agentUrl,
         );
         servers.push(server);

@@ -4,6 +4,7 @@ import type * as NodeClient from "../../../src/clients/node/index.ts";
 import type { Program } from "../programs.ts";
 import { startPostgres } from "../postgres.ts";
 import { startRedisServer } from "../redis.ts";
+import { AgentCluster } from "../../support/cluster.ts";
 import { unpackRelease } from "../../support/release.ts";
 import { AgentServer } from "../../support/servers.ts";
 import type { Queue, QueuePlace } from "./queue.ts";
@@ -11,6 +12,7 @@ import type { Queue, QueuePlace } from "./queue.ts";
 export type SystemName =
   | "proglog"
   | "proglog-queue"
+  | "proglog-cluster"
   | "proglog-release"
   | "pg-boss"
   | "groupmq"
@@ -30,6 +32,12 @@ interface System {
 
 const RELEASE_FOLDER = "release";
 
+const PROGLOG_QUEUE: System = {
+  startServer: startProglog,
+  packages: [],
+  open: async (place, name) => (await import("./proglog.ts")).openProglogQueue(place, name),
+};
+
 const BULLMQ: System = {
   startServer: startDurableRedis,
   packages: ["bullmq@6", "ioredis@5"],
@@ -42,11 +50,8 @@ export const SYSTEMS: Readonly<Record<SystemName, System>> = {
     packages: [],
     open: async (place, name) => (await import("./proglog.ts")).openProglog(place, name),
   },
-  "proglog-queue": {
-    startServer: startProglog,
-    packages: [],
-    open: async (place, name) => (await import("./proglog.ts")).openProglogQueue(place, name),
-  },
+  "proglog-queue": PROGLOG_QUEUE,
+  "proglog-cluster": { ...PROGLOG_QUEUE, startServer: startProglogCluster },
   "proglog-release": {
     startServer: (folder, wrapper) =>
       startProglog(folder, wrapper, unpackRelease(join(folder, RELEASE_FOLDER))),
@@ -85,9 +90,19 @@ async function startProglog(
   agentUrl?: string,
 ): Promise<Program> {
   const server = await AgentServer.start(folder, {}, wrapper, agentUrl);
+  return programOf(server, server);
+}
+
+/** The program is the leader, so the followers' CPU time and fsyncs do not count. */
+async function startProglogCluster(folder: string, wrapper?: readonly string[]): Promise<Program> {
+  const cluster = await AgentCluster.start(folder, 3, {}, { wrapper });
+  return programOf(await cluster.leader(), cluster);
+}
+
+function programOf({ pid, address }: AgentServer, owner: AsyncDisposable): Program {
   return {
-    pid: server.pid,
-    port: Number(server.address.split(":").at(-1)),
-    [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
+    pid,
+    port: Number(address.split(":").at(-1)),
+    [Symbol.asyncDispose]: () => owner[Symbol.asyncDispose](),
   };
 }

@@ -5,7 +5,7 @@ import { ratedAgainst, type RowResult, skipped, told } from "../../support/resul
 import type { Row, RowContext } from "../../support/row.ts";
 import { median } from "../../support/statistics.ts";
 
-const UNIT = "records/s";
+const UNIT = "jobs/s";
 const ROUNDS = 3;
 const DRAIN_SECONDS_MAX = 60;
 const BULK_JOBS = 1_000;
@@ -26,11 +26,13 @@ interface Rates {
 async function compare({ directory, quick }: RowContext): Promise<RowResult[]> {
   await using durable = await Side.start("BullMQ", directory);
   await using defaults = await Side.start("BullMQ-defaults", directory);
-  await using ours = await Side.start("proglog", directory);
+  await using ours = await Side.start("proglog-queue", directory);
+  await using cluster = await Side.start("proglog-cluster", directory);
   const runRound = async (shape: Enqueue) => ({
     ours: await measure(ours, shape),
     durable: await measure(durable, shape),
     defaults: await measure(defaults, shape),
+    cluster: await measure(cluster, shape),
   });
   const scaled = (shape: Enqueue): Enqueue => ({
     ...shape,
@@ -47,23 +49,24 @@ async function compare({ directory, quick }: RowContext): Promise<RowResult[]> {
     const note =
       `${shape.records} jobs with new ids a round, enqueued while no worker runs; ` +
       (isBulk
-        ? `${BULK_JOBS} concurrent produce() calls, against addBulk`
+        ? `addAll() with ${BULK_JOBS} jobs, against addBulk`
         : "handlers do nothing, and BullMQ has removeOnComplete");
     for (const step of isBulk ? (["enqueue"] as const) : (["enqueue", "handle"] as const)) {
-      const against = (peer: "durable" | "defaults") => ({
+      const against = (peer: "durable" | "defaults" | "cluster") => ({
         value: median(rounds.map((round) => round.ours[step])),
         limit: median(rounds.map((round) => round[peer][step])),
         ratio: median(rounds.map((round) => round.ours[step] / round[peer][step])),
       });
-      const row = `jobId, ${step}, ${name}, against BullMQ`;
+      const row = `jobId, ${step}, ${name}, against`;
       const { value, limit } = against("defaults");
       results.push(
         ratedAgainst(
-          { row, unit: UNIT, note: `${note}; Redis with appendfsync always` },
+          { row: `${row} BullMQ`, unit: UNIT, note: `${note}; Redis with appendfsync always` },
           against("durable"),
           { is: ">=", bound: 1 },
         ),
-        told({ row: `${row} on Redis's defaults`, unit: UNIT }, value, limit),
+        told({ row: `${row} BullMQ on Redis's defaults`, unit: UNIT }, value, limit),
+        told({ row: `${row} three servers`, unit: UNIT }, value, against("cluster").limit),
       );
     }
   }

@@ -1,4 +1,4 @@
-/** What the rows of single jobs share: four systems that take turns, and a line for each of the three comparisons. */
+/** What the rows of single jobs share: systems that take turns, and a line for each comparison. */
 import { PeerAbsent } from "../../peers/programs.ts";
 import { WORKER_CONCURRENCY } from "../../peers/queues/lone-loads.ts";
 import { Side } from "../../peers/queues/side.ts";
@@ -14,6 +14,7 @@ export const CONTENDERS: readonly { readonly system: SystemName; readonly name: 
   { system: "proglog-release", name: RELEASE },
   { system: "BullMQ", name: "BullMQ with fsync" },
   { system: "BullMQ-defaults", name: "BullMQ without fsync" },
+  { system: "proglog-cluster", name: "three servers" },
 ];
 
 /** The queue of `startWorkers`. */
