@@ -84,7 +84,8 @@ const TARGET_STATES = [
 const NEED_ROOM = ["append", "delay", "storeCopy", "storeOutcome", "divertEarly"];
 /** Only schedules and the migration need these, and the storms have neither. */
 const UNREACHED = ["appendForTenant", "endUndated"];
-const SEEDS_MAX = 40;
+/** Fewer than one storm in 50 reaches `copy.skipped`, so such a seed comes first. */
+const SEEDS = [135, ...Array.from({ length: 38 }, (_, at) => 3 + at)];
 
 test("the storms of jobs reach every rare state, and every transition with and without room on the disk", async (t) => {
   const source = readFileSync(TRANSITIONS_FILE, "utf8");
@@ -99,7 +100,8 @@ test("the storms of jobs reach every rare state, and every transition with and w
     ...transitions.map((name) => `transition.${name}`),
     ...transitions.filter((name) => !NEED_ROOM.includes(name)).map((name) => `onFullDisk.${name}`),
   ];
-  for (let seed = 3; seed <= SEEDS_MAX && missing.length > 0; seed++) {
+  for (const seed of SEEDS) {
+    if (missing.length === 0) break;
     const result = await run({ subject: "jobs", seed, replicas: 3, minutes: 0.5 });
     await t.test(`seed ${seed}`, () => assertClean(result));
     missing = missing.filter((name) => !(name in (result.counts ?? {})));
