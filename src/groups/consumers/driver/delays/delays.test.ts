@@ -13,6 +13,7 @@ import type { Observer, RecordInput, ScheduleChange } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { bytes, resultOf, withRig } from "../testing/rig.ts";
+import { Delays } from "./delays.ts";
 import { encodeFloor, encodePending, keyOf } from "./stored.ts";
 
 const HOUR_MS = 3_600_000;
@@ -386,4 +387,20 @@ test("a record is not released early if the clock is set back during its read", 
     assert.equal(await released(rig, 1), "due");
     rig.clock.advance(3);
     assert.equal(await released(rig, 2), "due not yet");
+  }));
+
+test("a leader change rejects every queued call, even if the calls take turns with due records", (t) =>
+  withRig(async (rig) => {
+    const runs = t.mock.method(Delays.prototype, "run");
+    await send(rig, [later("due", { delayMs: 5 })]);
+    const { topics } = runs.mock.calls[0]?.this as Delays;
+    topics.wake(topics.find("orders") ?? assert.fail());
+    const codes: string[] = [];
+    for (const jobId of ["a", "b", "c"]) {
+      send(rig, [later("job", { jobId })], "orders", "client").catch(({ code }: ProglogError) =>
+        codes.push(code),
+      );
+    }
+    await rig.failOver();
+    assert.deepEqual(codes, ["NOT_LEADER", "NOT_LEADER", "NOT_LEADER"]);
   }));
