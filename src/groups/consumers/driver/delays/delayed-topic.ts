@@ -264,5 +264,5 @@ export class DelayedTopic {
   }
 }
 
-/** Maps each destination topic of a call's delayed outputs to its `DelayedTopic`, or to the error from opening it. */
-export type OutputTopics = Map<string, DelayedTopic | ProglogError | undefined>;
+/** Maps each destination topic of a call's delayed outputs to its `DelayedTopic`. */
+export type OutputTopics = Map<string, DelayedTopic | undefined>;
