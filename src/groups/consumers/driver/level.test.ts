@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONSUMERS_TOPIC, ProglogError } from "#base";
+import { CONSUMERS_TOPIC, Deferred, ProglogError } from "#base";
 import * as limits from "./limits.ts";
-import { released } from "./testing/delays.ts";
+import { later, released, send, storeOf } from "./testing/delays.ts";
 import { addJob, statesOfIds } from "./testing/jobs.ts";
 import { KEY, offsetsOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
@@ -23,6 +23,13 @@ async function belowLevel(rig: Rig) {
   };
   await rig.failOver({ level });
   return level;
+}
+
+function untilSettled(rig: Rig, promise: Promise<unknown>, stepMs = 0): Promise<void> {
+  let isSettled = false;
+  const settle = (): boolean => (isSettled = true);
+  void promise.then(settle, settle);
+  return rig.until(() => isSettled, stepMs);
 }
 
 test("a log without jobs does not raise its level", () =>
@@ -77,3 +84,36 @@ test("a leader with stored jobs serves lookups, and keeps asking for the level",
     await released(rig, 2);
     assert.deepEqual(offsetsOf(await rig.lease()), [0, 1]);
   }));
+
+test("a failed read of delayed records is retried while the level cannot rise", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("a", { delayMs: 60_000 })]);
+    await belowLevel(rig);
+    const read = t.mock.method(storeOf(rig), "read", () =>
+      Promise.reject(new ProglogError("UNAVAILABLE", "the archive is unreachable")),
+    );
+    await assert.rejects(rig.consumers.delayed(KEY.topic), /unreachable/);
+    read.mock.restore();
+    const listed = rig.consumers.delayed(KEY.topic);
+    await untilSettled(rig, listed, limits.delayRetryMs);
+    assert.equal((await listed).count, 1);
+  }));
+
+for (const outcome of ["fails", "succeeds"]) {
+  test(`while the level cannot rise, a lookup fails if its topic is deleted during a read that ${outcome}`, (t) =>
+    withRig(async (rig) => {
+      await send(rig, [later("a", { delayMs: 60_000 })]);
+      await belowLevel(rig);
+      const store = storeOf(rig);
+      const batches = await store.read(0, 1_000);
+      const held = new Deferred<typeof batches>();
+      const read = t.mock.method(store, "read", () => held.promise);
+      const listed = assert.rejects(rig.consumers.delayed(KEY.topic), { code: "UNKNOWN_LOG" });
+      await rig.until(() => read.mock.callCount() > 0);
+      await rig.deleteTopic(KEY.topic);
+      if (outcome === "succeeds") held.resolve(batches);
+      else held.reject(new ProglogError("UNAVAILABLE", "the segment is gone"));
+      await untilSettled(rig, listed);
+      await listed;
+    }));
+}

@@ -2,7 +2,7 @@ import { Deque, detach, ownerOfDelayed, ProglogError } from "#base";
 import type { Shares, Room, Semaphore, TopicState } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
-import { failureOf, findPartition, type SliceBudget } from "#server/service";
+import { failureOf, findPartition, type SliceBudget, topicDeleted } from "#server/service";
 import * as limits from "../limits.ts";
 import { type Dependencies, roomIn } from "../options.ts";
 import { loadCron } from "./cron.ts";
@@ -120,10 +120,18 @@ export class DelayedTopic {
       fetches.release(this.owner);
     }
     this.#cancelTimer?.();
-    if (!this.exists) return;
+    if (!this.exists) {
+      if (!this.#closing.signal.aborted) this.close(topicDeleted(this.source.name));
+      return;
+    }
     for (const log of this.#logs) log.dropCommitted();
     if (this.records.windows.dropIdle()) this.records.account();
-    if (deps.clock.monotonic() < (this.#failure?.retryAtMs ?? 0)) return;
+    // Below the feature level of the job table, lookups are served, but no sweep runs.
+    const pauseMs = Math.ceil((this.#failure?.retryAtMs ?? 0) - deps.clock.monotonic());
+    if (pauseMs > 0) {
+      this.#cancelTimer = deps.clock.after(pauseMs, () => this.advance());
+      return;
+    }
     for (const log of this.#logs) if (log.needsLoad) this.#start(log, () => log.load());
     if (this.#isReviewDue()) this.#start("review", () => this.#review());
     const { first } = this.records.table;
