@@ -251,7 +251,7 @@ export class JobView {
     if (isGone(job)) return lost(job);
     const { group, topic } = this.#key;
     const mayHaveEnded = (): boolean =>
-      this.#groups.find(group, topic)?.partitions[job.log.partition] !== undefined;
+      isGone(job) || this.#groups.find(group, topic)?.partitions[job.log.partition] !== undefined;
     return { state: "waiting", mayHaveEnded };
   }
 

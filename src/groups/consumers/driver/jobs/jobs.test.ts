@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { JobReport, WorkOutcome } from "#base";
+import { failureOf } from "#server/service";
 import { later, send } from "../testing/delays.ts";
 import { CALLER, listAll, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
@@ -144,6 +145,27 @@ test("deleting the topic of an awaited job fails no call on another topic", () =
     assert.equal(await rig.consumers.jobs(), jobs);
     await waited;
   }));
+
+for (const hasGroup of [true, false]) {
+  test(`a wait ${hasGroup ? "with" : "without"} a group fails once its topic is deleted on an idle leader`, () =>
+    withRig(async (rig) => {
+      await rig.produce(["a"]);
+      if (hasGroup) await rig.work();
+      await rig.failOver();
+      const jobs = await rig.consumers.jobs();
+      await rig.until(() => rig.consumers.activity([])?.isBusy === false);
+      const { timerCount } = rig.clock;
+      let code: unknown;
+      jobs
+        .waitFor(KEY, [{ offset: 0 }], 9_000, CALLER)
+        .catch((caught: unknown) => (code = failureOf(caught).code));
+      await rig.until(() => rig.clock.timerCount > timerCount);
+      await rig.deleteTopic(KEY.topic);
+      await rig.consumers.followTopic(KEY.topic);
+      await rig.until(() => code !== undefined);
+      assert.equal(code, "UNKNOWN_LOG");
+    }));
+}
 
 test("workers hear of unfinished records that were deleted, but not of erased ones", () =>
   withRig(async (rig) => {
