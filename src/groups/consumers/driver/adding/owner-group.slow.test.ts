@@ -17,10 +17,14 @@ test("an owner with too many retries keeps the ids until it is deleted, and call
       const results = leases.map((lease) => resultOf(lease, "fail", { delayMs: 60_000 }));
       await rig.work({ ...AUDIT, results });
     }
+    const error = { code: "RESOURCE_EXHAUSTED", message: /delete the group "audit"/ };
+    await assert.rejects(openQueue(rig), error);
+    assert.deepEqual([...(await rig.consumers.loaded()).names], ["audit"]);
+    await rig.failOver();
+    assert.deepEqual([...(await rig.consumers.loaded()).names], ["audit"]);
     await rig.work({ settings: { from: "end" } });
     await addJob(rig, "nightly");
     await finish(rig);
-    const error = { code: "RESOURCE_EXHAUSTED", message: /delete the group "audit"/ };
     await assert.rejects(openQueue(rig), error);
     assert.equal(await holderOf(rig, "32-999"), 32_999);
     await rig.pass(DAY_MS + 1);
