@@ -20,7 +20,7 @@ import { NO_ROW } from "./table/rows.ts";
 import { end, type EndedState, endIfQueued, endQueued, hold, rowFor } from "./table/transitions.ts";
 
 /** Bounds the spans that `forgetRange` stores in one entry. Only a range of deleted records can have more. */
-const SPARED_RANGES_MAX = 2_048;
+export const SPARED_RANGES_MAX = 2_048;
 
 /** The key of the lane to which a record belongs. */
 export function laneKeyOf({ order }: Group, offset: number, hash: number): number {

@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { forgetRange, SPARED_RANGES_MAX } from "./lanes.ts";
 import { checkSuspects } from "./lost-jobs.ts";
+import { rangeOf } from "./ranges.ts";
+import { addSpan } from "./spans.ts";
 import { newestWith } from "./table/queries.ts";
 import { NO_ROW } from "./table/rows.ts";
 import { storeCopy } from "./table/transitions.ts";
@@ -105,5 +108,17 @@ test("a check that runs out of steps, or needs a read, continues where it has st
   assert.deepEqual(
     [checkSuspects(source, removals, { steps: 9 }), knows(fixture, "b")],
     [true, false],
+  );
+});
+
+test("a deleted range spares a bounded number of diverted spans, and forgets the rest", () => {
+  const { source } = new Fixture("key");
+  const end = 2 * (SPARED_RANGES_MAX + 10);
+  for (let offset = 1; offset < end; offset += 2) addSpan(source, "diverted", rangeOf(offset));
+  forgetRange(source, { from: 0, to: end });
+  const spans = source.forgotten.within();
+  assert.deepEqual(
+    [spans.length, spans[0], spans.at(-1)],
+    [SPARED_RANGES_MAX + 1, rangeOf(0), { from: 2 * SPARED_RANGES_MAX, to: end }],
   );
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC, Deferred, ProglogError } from "#base";
+import { DelayedTopic } from "./delays/delayed-topic.ts";
 import * as limits from "./limits.ts";
 import { later, released, send, storeOf } from "./testing/delays.ts";
 import { addJob, statesOfIds } from "./testing/jobs.ts";
@@ -117,3 +118,18 @@ for (const outcome of ["fails", "succeeds"]) {
       await listed;
     }));
 }
+
+test("a due record that was read before a failed raise is released once the level rises", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("due", { delayMs: 5 })]);
+    const level = await belowLevel(rig);
+    const advances = t.mock.method(DelayedTopic.prototype, "advance").mock;
+    await rig.consumers.delayed(KEY.topic);
+    const { fetched } = advances.calls[0]?.this as DelayedTopic;
+    await rig.until(() => fetched.length > 0, 5);
+    const { raises } = level;
+    await rig.until(() => level.raises > raises, limits.levelRetryMs);
+    level.mayRise = true;
+    await rig.until(() => level.hasRisen, limits.levelRetryMs);
+    assert.equal(await released(rig, 1), "due");
+  }));

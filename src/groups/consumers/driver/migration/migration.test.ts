@@ -17,6 +17,7 @@ import {
 import type { RecordInput } from "#base";
 import type { PartitionReader, Topics } from "#server/service";
 import { keyOf } from "../delays/stored.ts";
+import type { ConsumersOptions } from "../options.ts";
 import {
   addJob,
   CALLER,
@@ -26,6 +27,7 @@ import {
   reportOf,
   statesOf,
   statesOfIds,
+  withRoomFor,
 } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
@@ -155,6 +157,7 @@ function failOverWith(
   rig: Rig,
   { topic, partition = 0 }: Pick<Damage, "topic" | "partition">,
   read: (log: PartitionReader, offset: number) => Promise<readonly Uint8Array[]>,
+  options: Partial<ConsumersOptions> = {},
 ): Promise<unknown> {
   const overriding = <T extends object>(target: T, own: Partial<T>): T =>
     new Proxy(target, {
@@ -170,14 +173,21 @@ function failOverWith(
       return overriding(log, { readCached: () => undefined, read: (offset) => read(log, offset) });
     },
   });
-  return rig.failOver({ topics });
+  return rig.failOver({ ...options, topics });
 }
 
 /** Starts a leader whose reads of a range fail, and migrates. Resolves with the number of skipped ranges. */
-async function migrateDespite(rig: Rig, damage: Damage): Promise<number> {
+async function migrateDespite(
+  rig: Rig,
+  damage: Damage,
+  options?: Partial<ConsumersOptions>,
+): Promise<number> {
   const { from, to, error } = damage;
-  await failOverWith(rig, damage, (log, offset) =>
-    offset < from || offset >= to ? log.read(offset, 1) : Promise.reject(error),
+  await failOverWith(
+    rig,
+    damage,
+    (log, offset) => (offset < from || offset >= to ? log.read(offset, 1) : Promise.reject(error)),
+    options,
   );
   await rig.work();
   await rig.failOver();
@@ -426,6 +436,22 @@ test("unfinished jobs keep their ids although their rows are damaged", () =>
       "job job job kept released retrying reused",
     );
     assert.equal(await statesOfIds(rig, "delayed", "retrying"), "finished finished");
+  }));
+
+test("if the recovered ids do not fit into memory, the oldest are dropped", () =>
+  withRig(async (rig) => {
+    const topic = await createDelayStore(rig);
+    const ids = ["a", "b", "c", "d", "e", "f"];
+    await rig.produce(ids.map(withId));
+    await storeOldGroup(rig, {});
+    await storeOldRow(rig, "f", 1, 5);
+    await migrateDespite(
+      rig,
+      { topic, partition: 2, from: 0, to: 1, error: lost(1) },
+      withRoomFor(4),
+    );
+    assert.equal(await statesOfIds(rig, ...ids), "unknown unknown waiting waiting waiting waiting");
+    assert.deepEqual((await runAll(rig, ids.length)).sort(), ids);
   }));
 
 test("a damaged id is recovered from a gzip batch behind an open transaction", () =>
