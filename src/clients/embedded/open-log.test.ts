@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../../sim/disk/index.ts";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { BASE_LEVEL, ENTRY_TYPE, ProglogError, seededRandom } from "#base";
+import { BASE_LEVEL, ENTRY_TYPE, FEATURE_LEVEL_MAX, ProglogError, seededRandom } from "#base";
 import { openDataDirectory } from "../../storage/log/directory/data-directory.ts";
 import { Log } from "../../storage/log/log.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -56,7 +56,16 @@ test("the feature level is raised by the first write, but not by a read", () =>
     assert.deepEqual(await valuesOf(log), []);
     assert.deepEqual(state(), [0, 0]);
     for (const value of ["a", "b"]) await log.append([{ value }]);
-    assert.deepEqual(state(), [BASE_LEVEL, 3]);
+    assert.deepEqual(state(), [FEATURE_LEVEL_MAX, 3]);
+  }));
+
+test("a write raises a stored log only to the base level", () =>
+  withLog(async (log) => {
+    const { storage } = log;
+    const place = { index: 1, term: storage.hardState.term, baseOffset: 0, appendedAt: 1 };
+    storage.append({ ...place, type: ENTRY_TYPE.noop, recordCount: 0, payload: new Uint8Array() });
+    await log.append([{ value: "a" }]);
+    assert.equal(storage.control.featureLevel, BASE_LEVEL);
   }));
 
 test("opening a log reads no sealed segment", async () => {

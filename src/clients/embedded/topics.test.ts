@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { hearing } from "../../../test/support/heard.ts";
-import { BASE_LEVEL } from "#base";
+import { FEATURE_LEVEL_MAX } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
@@ -90,7 +90,7 @@ test("a rise of the feature level is logged once", async () => {
   };
   await withLog(createTwo, { observer });
   const rises = events.filter(({ event }) => event === "log.level-raised");
-  assert.deepEqual(rises[0]?.fields, { previous_level: 0, feature_level: BASE_LEVEL });
+  assert.deepEqual(rises[0]?.fields, { previous_level: 0, feature_level: FEATURE_LEVEL_MAX });
   assert.equal(rises.length, 1);
 });
 
@@ -206,7 +206,7 @@ test("a reset log has no topics, and keeps the records of new ones", () =>
     await log.reset();
     assert.deepEqual(log.topics(), []);
     await put(log.topic("orders"), "new");
-    assert.equal(log.storage.control.featureLevel, BASE_LEVEL);
+    assert.equal(log.storage.control.featureLevel, FEATURE_LEVEL_MAX);
     await fill(log);
     await log.truncateFront(100);
     assert.deepEqual(await valuesOf(log.topic("orders")), ["new"]);

@@ -1,13 +1,15 @@
 /** Erasures whose own entry is below the log start. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FaultDisk } from "../../../sim/disk/index.ts";
 import { Server, valueAt } from "../../../test/archive/log-program.ts";
 import { keysWith, ORDERS, orders } from "../../../test/archive/writer-rig.ts";
 import { DIRECTORY } from "../../../test/log/workload.ts";
-import { BASE_LEVEL, DEFAULT_TARGET, FEATURE_LEVEL_MAX } from "#base";
+import { BASE_LEVEL, DEFAULT_TARGET, FEATURE_LEVEL_MAX, seededRandom } from "#base";
 import { logSource, runBackup } from "#storage/archive";
 import { DEFAULT_PARTITION, erasedRangesMax } from "#storage/log";
 import type { Log } from "#storage/log";
+import { openLog } from "../../clients/embedded/index.ts";
 import { MemoryStore } from "../../storage/archive/testing/memory-store.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import type { Replica } from "./replica.ts";
@@ -50,6 +52,33 @@ test("a backup applies an erasure whose entry retention has deleted", () =>
     await runBackup({ store, source });
     assert.deepEqual(keysWith(store, "s3cr3t"), []);
   }));
+
+test("a backup applies an erasure whose entry a new embedded log has deleted", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await using embedded = await openLog("/data", { disk, segmentBytesMax: 1_000, freeBytesMin: 0 });
+  const log = embedded.storage;
+  const store = new MemoryStore();
+  const backUp = (): Promise<unknown> => {
+    // A backup needs a server, which commits the entries.
+    log.setCommitIndex(log.lastIndex);
+    const source = logSource(log, {
+      clusterId: () => "ab".repeat(16),
+      barrier: () => Promise.resolve(),
+      newState: () => new ProducerTable(),
+    });
+    return runBackup({ store, source });
+  };
+  await embedded.append([SECRET]);
+  await backUp();
+  assert.notDeepEqual(keysWith(store, "s3cr3t"), []);
+  await embedded.erase(0);
+  for (let at = 0; at < 10; at++) {
+    const { baseOffset } = await embedded.append([{ value: new Uint8Array(900) }]);
+    await embedded.truncateFront(baseOffset);
+  }
+  await backUp();
+  assert.deepEqual(keysWith(store, "s3cr3t"), []);
+});
 
 for (const [name, id] of Object.entries({ default: DEFAULT_PARTITION, orders: ORDERS })) {
   test(`a follower whose segment contains the log start erases a record of ${name} below it`, async () => {
