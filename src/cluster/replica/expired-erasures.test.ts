@@ -119,6 +119,26 @@ test("a crowded table forgets the erasures below the log start before newer ones
     assert.deepEqual([all.map(({ from }) => from), forgotten.all.map(({ to }) => to)], [[2], [1]]);
   }));
 
+test("a full table does not blame an archive for the newer erasures that it keeps", () =>
+  withReplica(async (replica, log) => {
+    const { appends, eraser, forgetter, retention } = replica;
+    await raiseLevel(replica);
+    await appends.append(SECRET);
+    await eraseAndExpire(replica, log);
+    await appends.append(SECRET);
+    await retention.removeBefore(DEFAULT_TARGET, 3);
+    await eraser.eraseRecords(DEFAULT_TARGET, { from: 2, to: 3 });
+    const check = (): void => {
+      // End the wait after the first pass.
+      if (log.topics.erasures.count === 1) forgetter.stop();
+      eraser.checkCapacity(erasedRangesMax);
+    };
+    await assert.rejects(forgetter.ensureCapacity(check), {
+      code: "RESOURCE_EXHAUSTED",
+      message: /^(?!.*check the archive status)/,
+    });
+  }));
+
 test("a log that 0.9.0 can share drops an erasure at the log start, as that release does", () =>
   withReplica(
     async (replica, log) => {
