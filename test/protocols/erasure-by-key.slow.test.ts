@@ -271,6 +271,35 @@ test("an erasure by offset fails until it can append its tombstone, but one by k
   assert.deepEqual(await read(0), ["ann=1", "-", "-", "-", "ann"]);
 });
 
+test("a failed erasure by offset says whether it has appended tombstones", async (t) => {
+  const { agent, operator, append, read } = await sceneOf(t, COMPACT);
+  await append(1, batchOf("bob=1"));
+  await append(0, batchOf("ann=1", "ann=2", "bob=2"));
+  const { appends } = agent.replica;
+  const appendBatch = appends.appendBatch.bind(appends);
+  let notAppended = true;
+  t.mock.method(appends, "appendBatch", (...call: Parameters<typeof appendBatch>) =>
+    call[1]?.to?.partition === 0
+      ? appendBatch(...call)
+      : Promise.reject(new ProglogError("RESOURCE_EXHAUSTED", "no space", { notAppended })),
+  );
+  const erase = () => operator.ask("EraseRecords", { partition: 0, from: 1, to: 3 });
+  await assert.rejects(erase(), /nothing was erased.*Tombstones were appended/);
+  assert.deepEqual(await read(0), ["ann=1", "ann=2", "bob=2", "ann"]);
+  await assert.rejects(erase(), /nothing was erased.*or erase by key$/);
+  notAppended = false;
+  await assert.rejects(erase(), /nothing was erased.*Tombstones may have been appended/);
+});
+
+test("an erasure by offset with too many bytes of keys asks for a smaller range", async (t) => {
+  const { operator, append } = await sceneOf(t, COMPACT);
+  for (let at = 0; at < 68; at++) await append(0, batchOf(`${at}`.padEnd(1_000_000)));
+  await assert.rejects(operator.ask("EraseRecords", { partition: 0, from: 0, to: 68 }), {
+    code: "INVALID_ARGUMENT",
+    message: /nothing was erased.*erase fewer offsets at a time/,
+  });
+});
+
 test("an erasure leaves the letters and errors of other topics alone, and names errors that stay", async (t) => {
   const { agent, client, operator, append } = await sceneOf(t);
   const { replica } = agent;

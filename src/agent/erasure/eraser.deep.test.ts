@@ -328,6 +328,28 @@ test("transactions: their records are erased by key, and no tombstone overtakes 
   assert.deepEqual([...table.keys()], ["eve"]);
 });
 
+test("transactions: an open one prevents the tombstones of every partition", async (t) => {
+  const agent = await startServer(t, { kafkaPort: "auto", fsync: "relaxed" });
+  await using client = connect(agent.rpcAddress);
+  await client.createTopic(topic, { partitions: 2, settings: { "cleanup.policy": "compact" } });
+  await client.topic(topic, { partition: 1 }).produce({ key: "bob", value: "old" });
+  for (const key of ["ann", "ann", "bob"]) {
+    await client.topic(topic, { partition: 0 }).produce({ key, value: "new" });
+  }
+  const { Kafka, logLevel } = kafkajs;
+  const kafka = new Kafka({ brokers: [agent.kafkaAddress as string], logLevel: logLevel.NOTHING });
+  const producer = kafka.producer({ transactionalId: "writer", maxInFlightRequests: 1 });
+  await producer.connect();
+  t.after(() => producer.disconnect());
+  const open = await producer.transaction();
+  await open.send({ topic, messages: [{ key: "bob", value: "pending", partition: 1 }] });
+  await using operator = new ClusterClient(agent.rpcAddress, { log: topic });
+  const erasure = operator.ask("EraseRecords", { partition: 0, from: 1, to: 3 });
+  await assert.rejects(erasure, /nothing was erased.*an open transaction/);
+  await open.abort();
+  assert.equal(agent.replica.topicTable.named(topic)?.partitions[0]?.nextOffset, 3);
+});
+
 test("a key that this disk has merged away is erased in the archive", async (t) => {
   const servers = new ArchivedServers(t);
   const agent = await servers.start("a", SMALL);

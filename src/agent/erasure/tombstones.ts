@@ -76,6 +76,8 @@ export async function appendTombstones(
 export class Tombstones {
   /** The number of committed tombstones. */
   count = 0;
+  /** Whether an append has failed with an unknown outcome. */
+  isUncertain = false;
   readonly #deps: TombstonesDeps;
   readonly #erasedIn: Partition;
   readonly #range: OffsetRange;
@@ -110,6 +112,7 @@ export class Tombstones {
     // A key needs a tombstone only if its latest record is being erased. Decide that for all keys before appending
     // anything, because a new tombstone would itself count as its key's latest record.
     for (const [name, key] of this.#keys) if (!this.#isCurrent(key)) this.#keys.delete(name);
+    for (const partition of partitions) this.#rejectPending(partition);
     for (const partition of partitions) {
       while (this.#revivedIn(partition).length > 0) await this.#appendSome(partition);
     }
@@ -142,7 +145,9 @@ export class Tombstones {
           await this.#catchUp(partition);
           return;
         } catch (error) {
-          if (!(error instanceof ProglogError) || error.code !== "OFFSET_MISMATCH") throw error;
+          if (!(error instanceof ProglogError)) throw error;
+          this.isUncertain = error.code !== "OFFSET_MISMATCH" && !error.notAppended;
+          if (error.code !== "OFFSET_MISMATCH") throw error;
           stream.failed = undefined;
         }
         const to = { topic: partition.topic.name, partition: partition.partition };
