@@ -306,6 +306,28 @@ describe("the jobs of an archive", () => {
     await built.pack.release?.();
   });
 
+  test("merge only packs that follow every erasure", async (t) => {
+    const { program, topic, follow, objects, store, pack } = await rig(t);
+    program.erase(topic, 1, 2);
+    const erasureIndex = program.entries.length;
+    for (let at = 0; at < 3; at++) program.append(topic);
+    await follow();
+    const merge = async (from: number): Promise<unknown> => {
+      const to = erasureIndex + 1;
+      const packs = [await pack(from, to), await pack(to + 1, to + 1)];
+      for (const each of packs) objects.set(each.key, await contentOf(each));
+      const [row, next] = packs.map((each) => each.row) as [Row, Row];
+      const state = new ReplayedState(await readSide({ store }, row));
+      for (const entry of program.entries.slice(from - 1)) state.apply(entry);
+      const inputs = [{ row, next, mayHaveLive: true }];
+      const built = await mergeInThread({ store }, inputs, state, 1e12);
+      if (typeof built === "object") await built.pack.release?.();
+      return typeof built;
+    };
+    assert.equal(await merge(erasureIndex - 1), "undefined");
+    assert.equal(await merge(erasureIndex), "object");
+  });
+
   test("archive, verify and replay the records of a server", async (t) => {
     const { mock } = t.mock.method(ThreadPool.prototype, "run");
     const servers = new ArchivedServers(t);
