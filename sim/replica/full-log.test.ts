@@ -35,7 +35,7 @@ function problemsOf(change: Partial<typeof RIGHT>): string[] {
       ...noop,
       index: 3,
       type: ENTRY_TYPE.logStart,
-      payload: encodeLogStart({ ...logStartInitial, offset: 1 }),
+      payload: encodeLogStart({ ...logStartInitial, offset: 1 }, 0),
     },
     { ...noop, index: 4 },
   ];

@@ -160,7 +160,7 @@ export class CopyRig {
     await this.commit();
     await log.retention.topics.findFirstNeededIndex();
     const start = log.retention.logStartAt(0);
-    this.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    this.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
     await this.commit();
     while ((await log.retention.startAt(start)) > 0);
     await log.retention.reclaim.run();

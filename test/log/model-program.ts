@@ -337,7 +337,7 @@ class Program {
   async #startAt(start: LogStart): Promise<void> {
     const machine = this.#machine;
     const { log, random } = machine;
-    machine.take(ENTRY_TYPE.logStart, encodeLogStart(start), 0);
+    machine.take(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel), 0);
     const { index } = endOf(machine.state);
     await machine.sync();
     machine.commitIndex = index - 1;

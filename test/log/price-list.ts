@@ -115,7 +115,7 @@ export class PriceList {
       await log.retention.topics.findFirstNeededIndex();
       const start = log.retention.planLogStart(this.nowMs);
       if (start === undefined) continue;
-      await this.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+      await this.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
       await log.retention.startAt(start);
       idle = 0;
     }

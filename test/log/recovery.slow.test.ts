@@ -43,7 +43,7 @@ async function appendStart(log: Log, start: LogStart): Promise<void> {
     baseOffset: log.nextOffset,
     appendedAt: log.lastAppendedAt,
     recordCount: 0,
-    payload: encodeLogStart(start),
+    payload: encodeLogStart(start, log.control.featureLevel),
   });
   await log.sync();
 }

@@ -239,7 +239,10 @@ export class RetentionProgram {
 
   async #propose(proposal: Proposal): Promise<void> {
     if (proposal.kind === "removal") this.rig.put(ENTRY_TYPE.removal, proposal.payload);
-    else this.rig.put(ENTRY_TYPE.logStart, encodeLogStart(proposal.plan()));
+    else {
+      const { featureLevel } = this.rig.log.control;
+      this.rig.put(ENTRY_TYPE.logStart, encodeLogStart(proposal.plan(), featureLevel));
+    }
     await this.#commit();
   }
 

@@ -176,7 +176,10 @@ test("a log without topics is marked while it lacks the deletion of records", as
   await prepare(disk);
   const written = await openOn(disk);
   appendBatch(written, ["deleted"]);
-  const deletion = encodeLogStart({ ...written.control.logStart, offset: 1 });
+  const deletion = encodeLogStart(
+    { ...written.control.logStart, offset: 1 },
+    written.control.featureLevel,
+  );
   put(written, ENTRY_TYPE.logStart, deletion);
   const commitIndex = written.lastIndex;
   for (let round = 0; round < ROUNDS; round++) {

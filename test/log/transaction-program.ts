@@ -47,7 +47,7 @@ export async function runTransactions(seed: number, steps: number, merges = fals
     await rig.commit();
     await log.retention.topics.findFirstNeededIndex();
     const start = log.retention.logStartAt(0);
-    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
     await rig.commit();
     await log.retention.startAt(start);
     await log.retention.reclaim.run();

@@ -231,7 +231,7 @@ export class Workload {
       baseOffset: log.nextOffset,
       appendedAt: log.lastAppendedAt,
       recordCount: 0,
-      payload: encodeLogStart(start),
+      payload: encodeLogStart(start, log.control.featureLevel),
     });
     try {
       await log.sync();

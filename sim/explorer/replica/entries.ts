@@ -94,7 +94,7 @@ export function removeBefore(target: ModelledLog, topic: string, offset: number)
 export function putLogStart(target: ModelledLog, start: LogStart): void {
   target.put(
     ENTRY_TYPE.logStart,
-    encodeLogStart(start),
+    encodeLogStart(start, target.log.control.featureLevel),
     model.removeBefore("default", start.offset),
   );
 }

@@ -26,7 +26,7 @@ export async function retentionAfterDeletion(): Promise<readonly Violation[]> {
   }
   const offset = RECORDS - 3;
   const start = { index: 1, offset, retentionBytes: 2_000, retentionMs: 0 };
-  await append(ENTRY_TYPE.logStart, encodeLogStart(start), 0);
+  await append(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel), 0);
   log.setCommitIndex(log.lastIndex);
   await log.retention.startAt({ ...start, index: 1 });
   const planned = log.retention.planLogStart(1_000);
@@ -50,7 +50,11 @@ export async function deletionAndPower(): Promise<readonly Violation[]> {
     const disk = before.clone();
     const log = await open(disk);
     const entry = noopOf(ENTRIES + 1, 1);
-    log.append({ ...entry, type: ENTRY_TYPE.logStart, payload: encodeLogStart(start) });
+    log.append({
+      ...entry,
+      type: ENTRY_TYPE.logStart,
+      payload: encodeLogStart(start, log.control.featureLevel),
+    });
     await log.sync();
     log.setCommitIndex(log.lastIndex);
     disk.stopAfter(disk.callCount + calls);

@@ -152,7 +152,7 @@ for (const [what, level, fate] of [
     for (let n = 0; n < 20; n++) rig.produce(undefined, "kept/0", 1, 1_000);
     rig.removeBefore("busy/0", 5);
     const start = source.retention.logStartAt(3);
-    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, source.control.featureLevel));
     await rig.commit();
     await source.retention.startAt(start);
     await source.retention.reclaim.run();

@@ -82,7 +82,7 @@ async function startAt(log: Log, start: LogStart): Promise<void> {
     baseOffset: log.nextOffset,
     appendedAt: log.lastAppendedAt,
     recordCount: 0,
-    payload: encodeLogStart(start),
+    payload: encodeLogStart(start, log.control.featureLevel),
   });
   await log.sync();
   while ((await log.retention.startAt(start)) > 0);

@@ -122,7 +122,7 @@ export function checkState(
   if (topics.isIncomplete || flagsOfTable(stored).isIncomplete) return;
   const isSame =
     control.featureLevel === side.featureLevel &&
-    Buffer.compare(encodeLogStart(control.logStart), encodeLogStart(side.logStart)) === 0 &&
+    Buffer.compare(encodeLogStart(control.logStart, 0), encodeLogStart(side.logStart, 0)) === 0 &&
     Buffer.compare(topics.encode(), stored) === 0;
   if (isSame) return;
   throw damagedObject(

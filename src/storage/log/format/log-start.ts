@@ -25,8 +25,7 @@ export const logStartInitial: LogStart = {
   retentionMs: 0,
 };
 
-/** Pass the log's `featureLevel` if the result is appended. */
-export function encodeLogStart(start: LogStart, featureLevel = 0): Uint8Array {
+export function encodeLogStart(start: LogStart, featureLevel: number): Uint8Array {
   const bytes = new Uint8Array(LOG_START_BYTES + Number(featureLevel >= KEPT_ERASURES_LEVEL));
   writeLogStart(bytes, 0, start);
   return bytes;

@@ -72,7 +72,7 @@ class Rig {
     const { log } = this;
     if (name === "default") {
       const start = { ...log.control.logStart, offset };
-      put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+      put(log, ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
       await commit(log);
       await log.retention.startAt(start);
       return;

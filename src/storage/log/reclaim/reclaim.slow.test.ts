@@ -90,7 +90,7 @@ async function fill(log: Log): Promise<{ readonly kept: string[] }> {
   const change = { kind: "delete", topicId: deleted?.topicId as number } as const;
   put(log, ENTRY_TYPE.topic, encodeTopicChange(change));
   const start = { ...log.control.logStart, offset: log.nextOffset - 1 };
-  put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+  put(log, ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
   await commit(log);
   await log.retention.startAt(start);
   return { kept };

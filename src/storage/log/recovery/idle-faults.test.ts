@@ -24,7 +24,7 @@ async function addSegments(log: Log, count: number): Promise<void> {
 
 async function removeAll(log: Log): Promise<LogStart> {
   const start = log.retention.logStartAt(log.nextOffset);
-  put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+  put(log, ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
   await commit(log);
   return start;
 }

@@ -21,7 +21,7 @@ async function appendLogStart(rig: TransactionRig): Promise<LogStart> {
   await retention.topics.findFirstNeededIndex();
   const start = retention.logStartAt(0);
   assert.ok(start.index > 1);
-  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, rig.log.control.featureLevel));
   await rig.log.sync();
   return start;
 }

@@ -25,7 +25,7 @@ async function deleteFirstSegment(log: Log) {
   appendBatch(log, ["kept"]);
   await log.repairs.endSegment();
   const start = log.retention.logStartAt(1);
-  put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+  put(log, ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
   await log.sync();
   await log.retention.startAt(start);
   assert.equal(log.entries.firstIndex, 2);

@@ -27,7 +27,7 @@ async function follower({ coldSegments }: { coldSegments: number }) {
   }
   assert.equal(log.tiering.status.coldSegments, coldSegments);
   const start = log.retention.logStartAt(LOWEST_OFFSET);
-  put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+  put(log, ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
   await commit(log);
   appendBatch(log, ["uncommitted"]);
   await log.sync();

@@ -92,7 +92,7 @@ const REMOVALS: Record<string, (log: Log) => Promise<number>> = {
   "expired records of default": async (log) => {
     const liveBytes = await mixed(log, "default", 1_500);
     const logStart = { ...log.control.logStart, offset: log.nextOffset };
-    await putter(log)(ENTRY_TYPE.logStart, encodeLogStart(logStart));
+    await putter(log)(ENTRY_TYPE.logStart, encodeLogStart(logStart, log.control.featureLevel));
     await log.retention.startAt(logStart);
     return liveBytes;
   },
@@ -207,7 +207,7 @@ test("the limit of `default` keeps the same records as without merges, and at mo
     await using log = await defaultAmongRemoved(level);
     let start: LogStart | undefined = { ...log.control.logStart, retentionBytes: 30_000 };
     for (let pass = 0; start !== undefined && pass < 100; pass++) {
-      await putter(log)(ENTRY_TYPE.logStart, encodeLogStart(start));
+      await putter(log)(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
       await log.retention.startAt(start);
       await log.retention.reclaim.run();
       start = log.retention.planLogStart(0);

@@ -139,7 +139,7 @@ test("live records of `default` stay, and removed ones are out of range", async 
   }
   rig.removeBefore("busy/0", 160);
   const start = { ...log.control.logStart, offset: 17 };
-  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
   await rig.commit();
   await log.retention.startAt(start);
   await log.retention.reclaim.run();

@@ -148,7 +148,10 @@ export async function removeBefore(log: Log, source: MemoryArchive, index: numbe
   put(
     log,
     ENTRY_TYPE.logStart,
-    encodeLogStart({ ...log.control.logStart, index, offset: source.first.nextOffset }),
+    encodeLogStart(
+      { ...log.control.logStart, index, offset: source.first.nextOffset },
+      log.control.featureLevel,
+    ),
   );
   await commit(log);
 }

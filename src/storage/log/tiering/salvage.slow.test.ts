@@ -73,7 +73,10 @@ function emptied(archive: MemoryArchive): ColdSource {
 async function removeOthers(rig: TransactionRig): Promise<void> {
   const { log } = rig;
   rig.removeBefore("busy/0", rig.at("busy/0").nextOffset);
-  rig.put(ENTRY_TYPE.logStart, encodeLogStart({ ...log.control.logStart, offset: log.nextOffset }));
+  rig.put(
+    ENTRY_TYPE.logStart,
+    encodeLogStart({ ...log.control.logStart, offset: log.nextOffset }, log.control.featureLevel),
+  );
   await rig.commit();
   await log.retention.startAt(log.control.logStart);
 }
@@ -180,7 +183,10 @@ test("records are given up although a merge changes the head of their segment me
     if (merges) {
       merges = false;
       for (const partition of ["busy/0", GROUPS] as const) rig.removeBefore(partition, 15);
-      rig.put(ENTRY_TYPE.logStart, encodeLogStart({ ...log.control.logStart, offset: 15 }));
+      rig.put(
+        ENTRY_TYPE.logStart,
+        encodeLogStart({ ...log.control.logStart, offset: 15 }, log.control.featureLevel),
+      );
       await rig.commit();
       await log.retention.startAt(log.control.logStart);
       await log.retention.reclaim.run();

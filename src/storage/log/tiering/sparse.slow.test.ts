@@ -234,7 +234,7 @@ test("records of `default` are found by offset and by time among skips", async (
       addBusy(rig, 20);
     }
     const start = { ...log.control.logStart, offset: 7 };
-    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
     removeBusy(rig);
     await made.upload();
     await log.retention.startAt(start);
@@ -456,7 +456,7 @@ test("a cold segment from before the first topic is not fetched for a merge", as
   for (let n = 0; n < 120; n++) appendBatch(log, ["".padEnd(BUSY_BYTES)]);
   const rig = rigOf(log);
   const start = { ...log.control.logStart, offset: 30 };
-  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
   await rig.commit();
   await log.retention.startAt(start);
   log.retention.reclaim.start();

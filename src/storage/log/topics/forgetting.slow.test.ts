@@ -131,7 +131,7 @@ describe("a forgotten range", () => {
     for (const value of [SECRET, "stays"]) appendBatch(log, [value]);
     rig.put(ENTRY_TYPE.removal, encodeRemovals([], [{ ...DEFAULT_PARTITION, from: 0, to: 1 }]));
     const start = { ...log.control.logStart, offset: 1 };
-    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
     await rig.commit();
     await log.retention.startAt(start);
     assert.deepEqual(await forget(rig), [0]);

@@ -439,7 +439,7 @@ test("segments are deleted only when no topic needs them, also if default has no
         await log.retention.planTopicRemovals(1);
         const start = log.retention.planLogStart(1);
         if (start === undefined) break;
-        put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+        put(log, ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
         await commit(log);
         while ((await log.retention.startAt(start)) > 0);
       }
