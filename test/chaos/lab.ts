@@ -89,8 +89,8 @@ export class Lab {
   isTiered: boolean;
   /** The current delay of each fsync. */
   syncMs = 0;
-  /** The `performance.now()` until which a server's clock was a day ahead. Infinity while it is. */
-  dayAheadUntilMs = 0;
+  /** The `performance.now()` until which a server's clock was a day ahead or behind. Infinity while it is. */
+  dayOffUntilMs = 0;
   /** For the next starts. */
   segmentBytes: number = SEGMENT_BYTES;
   readonly #releaseMain: string | undefined;

@@ -92,8 +92,8 @@ export const PROCESS_FAULTS: readonly Fault[] = [
       stage.holding("clock-jump", async (place) => {
         const jumpMs = JUMPS_MS[below(stage.random, JUMPS_MS.length)] ?? 0;
         stage.target += ` by ${jumpMs / 1_000} s`;
-        const isDayAhead = jumpMs >= 24 * HOUR_MS;
-        if (isDayAhead) stage.lab.dayAheadUntilMs = Infinity;
+        const isDayOff = Math.abs(jumpMs) >= 24 * HOUR_MS;
+        if (isDayOff) stage.lab.dayOffUntilMs = Infinity;
         setClock(place.clockFile, jumpMs);
         await stage.hold(500, 4_000);
         // Other faults overlap: the server may be killed and restarted with the wrong time.
@@ -103,7 +103,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
           await stage.hold(500, 2_000);
         }
         setClock(place.clockFile, 0);
-        if (isDayAhead) stage.lab.dayAheadUntilMs = performance.now() + CLOCK_NOTICED_MS;
+        if (isDayOff) stage.lab.dayOffUntilMs = performance.now() + CLOCK_NOTICED_MS;
       }),
   },
 ];

@@ -36,10 +36,13 @@ export async function inNewQueues(
   }
 }
 
-/** Returns whether the jobs that have ended since this call may be forgotten, as they are after a day. */
+/**
+ * Returns whether the jobs that have ended since this call may be forgotten, as they are after a day. A job is also a
+ * day old if it has ended under a clock that was a day behind.
+ */
 export function watchExpiry({ lab }: Scene): () => boolean {
   const sinceMs = performance.now();
-  return () => lab.dayAheadUntilMs >= sinceMs;
+  return () => lab.dayOffUntilMs >= sinceMs;
 }
 
 /** Fails if the worker does, and then closes it. */
