@@ -238,8 +238,9 @@ export class RetentionProgram {
   }
 
   async #propose(proposal: Proposal): Promise<void> {
-    if (proposal.kind === "removal") this.rig.put(ENTRY_TYPE.removal, proposal.payload);
-    else {
+    if (proposal.kind === "removal") {
+      this.rig.put(ENTRY_TYPE.removal, proposal.payload);
+    } else {
       const { featureLevel } = this.rig.log.control;
       this.rig.put(ENTRY_TYPE.logStart, encodeLogStart(proposal.plan(), featureLevel));
     }

@@ -397,8 +397,8 @@ test("a leader change rejects every queued call, even if the calls take turns wi
     topics.wake(topics.find("orders") ?? assert.fail());
     const codes: string[] = [];
     for (const jobId of ["a", "b", "c"]) {
-      send(rig, [later("job", { jobId })], "orders", "client").catch(({ code }: ProglogError) =>
-        codes.push(code),
+      send(rig, [later("job", { jobId })], "orders", "client").catch((error: unknown) =>
+        codes.push(ProglogError.from(error).code),
       );
     }
     await rig.failOver();
