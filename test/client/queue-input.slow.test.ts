@@ -146,7 +146,7 @@ test("a wait that times out names the job", async () => {
   const queue = await server.client().queue("mail");
   for (const delayMs of [0, HOUR_MS]) {
     const job = await queue.add(1, { delayMs });
-    const message = new RegExp(`^no outcome for the job "${job.id}" of "mail"`);
+    const message = new RegExp(`^the job "${job.id}" of "mail" was not reported as ended`);
     for (const given of [job, job.id]) {
       await assert.rejects(queue.wait(given, { timeoutMs: 1 }), { message });
     }

@@ -29,6 +29,7 @@ const EQUIVALENTS: ReadonlyMap<string, string> = new Map(
     group: "use the option tenant of add(), and perTenant of work()",
     lockDuration: "use leaseMs in work()",
     autorun: "use concurrency: 0 in work(), and assign worker.concurrency later",
+    outcomes: "pass it to queue(name, { outcomes })",
     connection: "a queue uses the connection of its client",
     defaultJobOptions: USE_WORK,
     attempts: USE_WORK,

@@ -142,7 +142,7 @@ export type QueueJobState =
  * job, even after its id is reused. A copy means the newest job with the id.
  */
 export interface QueueJob<Data, Result = unknown> {
-  /** A job that was added without an id, such as one from a schedule, gets one that begins with `proglog:`. */
+  /** A job that was not added with `add`, such as one from a schedule, may have an id that begins with `proglog:`. */
   readonly id: string;
   readonly state: QueueJobState;
   /** Absent once the job is deleted, or if the data is not valid JSON or does not match the queue's `schema`. */
