@@ -28,11 +28,11 @@ type Table = (readonly string[])[];
 
 /**
  * Writes the figures of `USER_ROWS` into `docs/performance.md`. All other figures go into `bench/README.md`,
- * except for comparisons with the last release.
+ * except for comparisons with the last release. A row that has failed is left out.
  * After a run of some rows only, the pages keep the others.
  */
 export async function writeProof(root: string, measured: Measured): Promise<void> {
-  const { rows } = measured;
+  const rows = measured.rows.filter(({ failed }) => failed === undefined);
   await writePage(
     join(root, "docs", "performance.md"),
     measured,

@@ -4,12 +4,13 @@ export interface UserRow {
   readonly row: string;
   /** Rows with the same text share a line, which shows our figure from the first of them. */
   readonly what: string;
-  /** The column for the row's limit; absent if it has none, or if that is another proglog figure. */
+  /** The column for the row's limit; absent if it has none, or if another row shows that figure. */
   readonly against?: string;
 }
 
 const KAFKA_FSYNC = "Kafka with fsync";
 const KAFKA_DEFAULT = "Kafka default (no fsync)";
+const THREE_SERVERS = "proglog, three servers";
 const BULLMQ_FSYNC = "BullMQ with fsync";
 const BULLMQ_DEFAULT = "BullMQ, Redis default (no fsync)";
 
@@ -166,6 +167,7 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
   ],
   "Jobs with ids": ["enqueue, 64 at a time", "enqueue, in bulk", "handle, 64 at a time"].flatMap(
     (what) => [
+      { row: `jobId, ${what}, against three servers`, what, against: THREE_SERVERS },
       { row: `jobId, ${what}, against BullMQ`, what, against: BULLMQ_FSYNC },
       { row: `jobId, ${what}, against BullMQ on Redis's defaults`, what, against: BULLMQ_DEFAULT },
     ],
@@ -182,6 +184,7 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
     "5 jobs/s, server CPU time per job": "server CPU time per job at 5 jobs/s",
     "4 jobs/s, fsyncs per job": "fsyncs per job at 4 jobs/s",
   }).flatMap(([row, what]) => [
+    { row: `${row}, against three servers`, what, against: THREE_SERVERS },
     { row: `${row}, against BullMQ with fsync`, what, against: BULLMQ_FSYNC },
     { row: `${row}, against BullMQ without fsync`, what, against: BULLMQ_DEFAULT },
   ]),

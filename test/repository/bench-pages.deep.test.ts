@@ -5,7 +5,7 @@ import { join, resolve } from "node:path";
 import { describe, test } from "node:test";
 import { type SubjectResult, writeProof } from "../../bench/runner/proof.ts";
 import { RELEASE } from "../../bench/support/release.ts";
-import { told } from "../../bench/support/result.ts";
+import { failed, told } from "../../bench/support/result.ts";
 import { paired, withRanges } from "../../bench/support/statistics.ts";
 
 const ROOT = resolve(import.meta.dirname, "../..");
@@ -35,7 +35,7 @@ function kibResult(mode: string, limits: readonly number[]): SubjectResult {
 }
 
 describe("the pages with benchmark figures", () => {
-  test("a partial run replaces its own figures in place, keeps all others, and omits the last release", async (t) => {
+  test("a partial run replaces its own figures in place, keeps all others, and omits the last release and failed rows", async (t) => {
     const copy = mkdtempSync(join(tmpdir(), "proglog-bench-pages-"));
     t.after(() => rmSync(copy, { recursive: true }));
     for (const page of PAGES) cpSync(join(ROOT, page), join(copy, page));
@@ -47,6 +47,7 @@ describe("the pages with benchmark figures", () => {
         subject: "Job queues",
       },
       { ...told({ row: `handle, against ${RELEASE}`, unit: "us" }, 1, 1), subject: "Job queues" },
+      { ...failed("kib-produce", "a timeout"), subject: "Kafka clients" },
     ];
     await writeProof(copy, { environment: ENVIRONMENT, rows, isWhole: false });
     const before = linesIn(ROOT);
