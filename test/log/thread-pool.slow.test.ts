@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { resolveHost } from "../../src/cluster/transport/port/address.ts";
@@ -75,4 +76,36 @@ test("appends, rolls, votes and truncations complete while every other kind of c
     release();
   }
   await Promise.all(all);
+});
+
+test("a topic's search through the segments does not wait for the queued calls of other flows", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "proglog-pool-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const options = { segmentBytesMax: 1_000, tailCacheBytesMax: 0, freeBytesMin: 0 };
+  {
+    await using written = await openLog(directory, options);
+    for (let n = 0; n < 40; n++) {
+      await written.topic("orders").append([{ value: `${n} `.repeat(200) }]);
+    }
+  }
+  await using log = await openLog(directory, options);
+
+  // Once the read has finished, the remaining calls end immediately.
+  let isRead = false;
+  const queued = (["metadata", "background"] as const).map(async (kind) => {
+    const call = async () => {
+      if (!isRead) await setTimeout(1);
+      return isRead;
+    };
+    const calls = Array.from({ length: 2_000 }, () => scheduled({ kind }, call));
+    return [kind, await calls.at(-10)];
+  });
+  let count = 0;
+  for await (const _ of log.topic("orders").records({ from: 15 })) count++;
+  isRead = true;
+  assert.equal(count, 25);
+  assert.deepEqual(await Promise.all(queued), [
+    ["metadata", true],
+    ["background", true],
+  ]);
 });

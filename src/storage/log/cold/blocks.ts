@@ -4,7 +4,9 @@
  */
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
 import type { Entry } from "#base";
+import type { IoFlow } from "#threads";
 import * as baseLimits from "../../../base/limits.ts";
+import { metadataFlow } from "../disk/flows.ts";
 import { skipBetween } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -20,7 +22,7 @@ export interface Indexed extends Pick<
   Segment,
   "start" | "end" | "sizeBytes" | "reading" | "partRows" | "abortedRanges"
 > {
-  indexes(): Promise<Pick<Indexes, "offsets">>;
+  indexes(flow?: IoFlow): Promise<Pick<Indexes, "offsets">>;
 }
 
 /** A range of entries [`from`, `to`) that corresponds to one row of a segment's sparse index. */
@@ -73,7 +75,7 @@ export async function blocksOf(
   const parts = isTopic && next < Infinity ? await segment.partRows(id, next, BLOCKS_MAX + 1) : [];
   const isPast = id === undefined ? next >= end.index : Math.max(next, start.offset) >= end.offset;
   if (isTopic ? parts.length === 0 : isPast) return [];
-  const { offsets } = await segment.indexes();
+  const { offsets } = await segment.indexes(id && metadataFlow(id));
   const { hasSkips } = offsets;
   const last = { index: end.index, baseOffset: end.offset, position: sizeBytes, term: end.term };
   const rowAt = (at: number): IndexRow => offsets.row(at) ?? last;

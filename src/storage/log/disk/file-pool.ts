@@ -1,4 +1,4 @@
-import { type IoFlow } from "#threads";
+import { type IoFlow, METADATA_FLOW } from "#threads";
 import { ignoreMissing } from "./disk-errors.ts";
 import { callsOf, type Disk, type DiskFile } from "./disk.ts";
 
@@ -49,10 +49,14 @@ export class FilePool {
     return this.#isClosed;
   }
 
-  async use<T>(path: string, work: (file: DiskFile) => Promise<T>, flow?: IoFlow): Promise<T> {
+  async use<T>(
+    path: string,
+    work: (file: DiskFile) => Promise<T>,
+    flow: IoFlow = METADATA_FLOW,
+  ): Promise<T> {
     const slot = this.#slots.get(path) ?? {
       path,
-      file: this.#disk.open(path, "read"),
+      file: this.#disk.open(path, "read", flow),
       users: 0,
     };
     this.#slots.delete(path);

@@ -52,9 +52,9 @@ const DIRECTORY_MODE = 0o750;
 const systemDisk: Disk = {
   expedite: lendWriteThread,
   async open(path, mode, flow = mode === "read" ? METADATA_FLOW : WRITE_FLOW) {
-    // Do not schedule the open in `flow`, which may have a low priority. On Windows, path operations run one at a time,
-    // so a delayed open would block all the others.
-    const openFlow = mode === "read" ? METADATA_FLOW : WRITE_FLOW;
+    // The open keeps the name of `flow`, but not its kind, which may have a low priority. On Windows, path operations
+    // run one at a time, so a delayed open would block all the others.
+    const openFlow = mode === "read" ? { ...flow, kind: METADATA_FLOW.kind } : WRITE_FLOW;
     const descriptor = await scheduled(openFlow, () => openFile(path, mode));
     return new RealFile(path, descriptor, mode !== "read", flow);
   },

@@ -2,6 +2,7 @@ import { isTransactionalBatch, offsetOutOfRange, Shares } from "#base";
 import type { Isolation, ProglogError } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
+import { clientFlow, metadataFlow } from "../disk/flows.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { isSkip } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -17,7 +18,7 @@ import { type FoundBatch, FoundBatches, type TopicReadOptions } from "./found-ba
 import { batchesIn, GROUPS_MAX, groupsOf, INDEX_ROWS_MAX } from "./indexed-reads.ts";
 import { readGroup, readSegment } from "./indexed-reads.ts";
 import { SegmentsAhead } from "./read-ahead.ts";
-import { clientFlow, type TimedReadOptions } from "./reader.ts";
+import type { TimedReadOptions } from "./reader.ts";
 import { scanRows } from "./row-scan.ts";
 import { RunReads, takeRun } from "./run-reads.ts";
 import { SegmentStarts } from "./segment-starts.ts";
@@ -84,7 +85,11 @@ export class BatchFinder {
     return retryAfterEdits(async () => {
       const segment = this.#segments.forTime(timestampMs);
       const next = this.#segments.after(segment);
-      const [before, after] = await Promise.all([segment.topicsBefore(), next?.topicsBefore()]);
+      const flow = metadataFlow(id);
+      const [before, after] = await Promise.all([
+        segment.topicsBefore(flow),
+        next?.topicsBefore(flow),
+      ]);
       const isLater = id.topicId >= (next?.firstIndex ?? Infinity);
       const to = isLater ? 0 : (after?.find(id)?.nextOffset ?? Infinity);
       return { from: before?.find(id)?.nextOffset ?? 0, to };
@@ -436,15 +441,11 @@ async function readSparse(
 ): Promise<SparseRead> {
   const batches: FoundBatch[] = [];
   if (segment.isCold || isKnownToBeDense(segment, id)) return { batches, isComplete: false };
-  const rows = await segment.indexedPartRows(
-    id,
-    found.next,
-    GROUPS_MAX + 1,
-    clientFlow(id, found.expectedBytes),
-  );
+  const flow = clientFlow(id, found.expectedBytes);
+  const rows = await segment.indexedPartRows(id, found.next, GROUPS_MAX + 1, flow);
   if (rows === undefined || rows.length > GROUPS_MAX) return { batches, isComplete: false };
   const [first] = rows;
-  const sorted = first && (await segment.sortedFile());
+  const sorted = first && (await segment.sortedFile(flow));
   if (first !== undefined && sorted !== undefined) {
     const { remainingBytes: maxBytes, limitOffset, onRead } = found;
     const own = new FoundBatches(first.offset, { maxBytes, limitOffset, onRead });

@@ -9,13 +9,13 @@ import { BATCH_CRC_START, BATCH_MAGIC, crc32c, freeBuffer, heldEntries } from "#
 import { batchEndOffset, type Job } from "#base";
 import { memoryPlan } from "#memory";
 import { isDiskError } from "../disk/disk-errors.ts";
+import { clientFlow } from "../disk/flows.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches } from "./found-batches.ts";
-import { clientFlow } from "./reader.ts";
 import { type FileInput, readableOf, runOnFile, type ScanPorts } from "./scan-jobs.ts";
 import { BATCH_FIELD, BATCH_FIELDS, type ScannedWindow } from "./window-scan.ts";
 

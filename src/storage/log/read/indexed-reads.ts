@@ -3,6 +3,7 @@ import { type Entry, Semaphore } from "#base";
 import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import { FileWindow } from "../disk/file-window.ts";
+import { clientFlow } from "../disk/flows.ts";
 import { BAD_FRAME, claimedFrameBytes, frameIsIntact } from "../format/entry.ts";
 import { frameType, readEntry } from "../format/entry.ts";
 import { FRAME_HEAD_BYTES, hasParts, isForOthers, partsIn } from "../format/topic-entry.ts";
@@ -10,7 +11,6 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type FoundBatch, type FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
-import { clientFlow } from "./reader.ts";
 
 /** The maximum number of index rows that a read fetches at a time, before it loads the batches that they point to. */
 export const INDEX_ROWS_MAX = 128;

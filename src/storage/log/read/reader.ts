@@ -10,6 +10,7 @@ import type { Entry, Isolation } from "#base";
 import { BACKGROUND_FLOW, type IoFlow } from "#threads";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, unreadable } from "../disk/disk-errors.ts";
+import { clientFlow } from "../disk/flows.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import { clippedToSegment, decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
@@ -19,9 +20,6 @@ import { type Cursor, cursorAfter } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TailCache } from "./tail-cache.ts";
-
-/** Reads up to this size use a separate I/O queue, so that they do not wait behind bulk reads of the same topic. */
-const lookupBytesMax = 128 * 1024;
 
 export interface ReadBatchesOptions {
   /** The approximate size limit of the result. The first batch is returned even if it exceeds this limit. */
@@ -62,14 +60,6 @@ export interface ReadEntriesOptions {
   readonly maxBytes: number;
   /** The last index to read. */
   readonly toIndex?: number;
-}
-
-/**
- * Returns the flow, or I/O scheduling queue, for a client read. Each topic has its own flows, so topics get equal
- * shares of the disk regardless of how many readers they have. This also works if clients are not authenticated.
- */
-export function clientFlow({ topicId }: PartitionId, expectedBytes: number): IoFlow {
-  return { kind: expectedBytes > lookupBytesMax ? "client" : "lookup", name: `${topicId}` };
 }
 
 /** The parameters of a search through segments. */

@@ -4,12 +4,12 @@
  * scanning the entries in between and awaiting a promise per batch.
  */
 import { freeBuffer, heldEntries } from "#base";
+import { clientFlow } from "../disk/flows.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches } from "./found-batches.ts";
-import { clientFlow } from "./reader.ts";
 import type { ScanPorts } from "./scan-jobs.ts";
 import { runScan, wholePartition } from "./window-scan.ts";
 

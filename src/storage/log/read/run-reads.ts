@@ -5,6 +5,7 @@
 import { batchEndOffset, handOver, hasErasedRecords } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { DiskFile } from "../disk/disk.ts";
+import { clientFlow } from "../disk/flows.ts";
 import { FENCE_BYTES } from "../format/entry.ts";
 import { type PartitionId, withoutTrailer } from "../format/topic-entry.ts";
 import type { PartRow } from "../segment/parts-index.ts";
@@ -14,7 +15,6 @@ import { endOf } from "../sorted/restored-frames.ts";
 import { type SortedFile, storedBytesOf } from "../sorted/sorted-file.ts";
 import { type FoundBatches, foundBatch } from "./found-batches.ts";
 import { INDEX_ROWS_MAX, readRows } from "./indexed-reads.ts";
-import { clientFlow } from "./reader.ts";
 
 /** The maximum number of sorted chunks from which one read loads a partition's batches concurrently. */
 const sortedReadsMax = 16;

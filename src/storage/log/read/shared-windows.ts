@@ -19,6 +19,7 @@
 import { firstIndexWhere, freeBuffer, heldEntries, Semaphore } from "#base";
 import { memoryPlan } from "#memory";
 import type { IoFlow } from "#threads";
+import { clientFlow } from "../disk/flows.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
@@ -29,7 +30,6 @@ import { PartitionMap } from "../topics/partition-map.ts";
 import { BatchPlaces } from "./batch-places.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches, PartitionShape } from "./found-batches.ts";
-import { clientFlow } from "./reader.ts";
 import type { ScanPorts } from "./scan-jobs.ts";
 import { runScan, wholePartition } from "./window-scan.ts";
 import type { ScannedWindow, WantedPartition, WindowToScan } from "./window-scan.ts";

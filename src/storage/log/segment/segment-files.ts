@@ -1,5 +1,6 @@
 import { join } from "node:path";
 import { equalBytes, ProglogError } from "#base";
+import type { IoFlow } from "#threads";
 import { durably, ignoreMissing, unlessUnreadable } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
@@ -227,8 +228,12 @@ export async function writeWhole(disk: Disk, path: string, bytes: Uint8Array): P
 }
 
 /** The content of a small file; undefined if it does not exist or is too large to be valid. */
-export async function readWhole(disk: Disk, path: string): Promise<Uint8Array | undefined> {
-  const file = await disk.open(path, "read").catch(ignoreMissing);
+export async function readWhole(
+  disk: Disk,
+  path: string,
+  flow?: IoFlow,
+): Promise<Uint8Array | undefined> {
+  const file = await disk.open(path, "read", flow).catch(ignoreMissing);
   if (file === undefined) return undefined;
   try {
     const size = await file.size();
@@ -242,8 +247,12 @@ export async function readWhole(disk: Disk, path: string): Promise<Uint8Array | 
 }
 
 /** Like `readWhole`, for a file that can be rebuilt. See `unlessUnreadable`. */
-export function readReplaceable(disk: Disk, path: string): Promise<Uint8Array | undefined> {
-  return unlessUnreadable(() => readWhole(disk, path));
+export function readReplaceable(
+  disk: Disk,
+  path: string,
+  flow?: IoFlow,
+): Promise<Uint8Array | undefined> {
+  return unlessUnreadable(() => readWhole(disk, path, flow));
 }
 
 export async function unlinkIfThere(disk: Disk, path: string): Promise<void> {

@@ -4,6 +4,7 @@ import { BACKGROUND_FLOW, type IoFlow, WRITE_FLOW } from "#threads";
 import { atomically, durably, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
+import { metadataFlow } from "../disk/flows.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { type DamagedRange, SALT_BYTES } from "../format/entry.ts";
 import { cursorOfMarker, viewOfSide } from "../format/side-file.ts";
@@ -366,9 +367,9 @@ export class Segment {
   }
 
   /** Returns the indexes from memory or from their files, or rebuilds them from the segment. */
-  indexes(): Promise<Indexes> {
+  indexes(flow?: IoFlow): Promise<Indexes> {
     if (this.loadedIndexes !== undefined) return Promise.resolve(this.loadedIndexes);
-    this.#loading ??= this.#load().finally(() => (this.#loading = undefined));
+    this.#loading ??= this.#load(flow).finally(() => (this.#loading = undefined));
     return this.#loading;
   }
 
@@ -492,8 +493,10 @@ export class Segment {
   }
 
   /** Reads the `.side` file; undefined if it is damaged. */
-  async readSide(): Promise<Side | undefined> {
-    const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
+  async readSide(flow?: IoFlow): Promise<Side | undefined> {
+    const bytes = await this.#unlessRemoved(() =>
+      readReplaceable(this.#disk, this.path("side"), flow),
+    );
     const side = bytes === undefined ? undefined : viewOfSide(bytes);
     // A cold segment without indexes is a placeholder for an archive pack that was already lost when this server
     // joined. Such a segment may never have had a valid `.side` file, so do not report the file as damaged.
@@ -521,7 +524,7 @@ export class Segment {
     id: PartitionId,
     offset: number,
     count: number,
-    flow?: IoFlow,
+    flow: IoFlow = metadataFlow(id),
   ): Promise<PartRow[] | undefined> {
     const inMemory = this.loadedIndexes?.parts;
     if (inMemory !== undefined) return inMemory.rowsFrom(id, offset, count);
@@ -613,7 +616,11 @@ export class Segment {
   async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
     try {
       return await this.#unlessRemoved(() =>
-        this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint)),
+        this.#files.use(
+          this.path("side"),
+          (file) => findTopicRow(file, id, hint),
+          metadataFlow(id),
+        ),
       );
     } catch (error) {
       if (isIoError(error) || isMissingFile(error)) return undefined;
@@ -625,8 +632,8 @@ export class Segment {
    * Reads the topic table as of the start of this segment from the `.side` file, and verifies its checksum. Returns
    * undefined if the file is damaged.
    */
-  async topicsBefore(): Promise<TopicRows | undefined> {
-    const side = await this.readSide();
+  async topicsBefore(flow?: IoFlow): Promise<TopicRows | undefined> {
+    const side = await this.readSide(flow);
     return side && new TopicRows(topicsIn(side.state));
   }
 
@@ -698,11 +705,11 @@ export class Segment {
     for (const extension of INDEX_FILES) await unlinkIfThere(this.#disk, this.path(extension));
   }
 
-  async #load(): Promise<Indexes> {
+  async #load(flow: IoFlow | undefined): Promise<Indexes> {
     const [index, time] = await this.#unlessSwapped(() =>
       Promise.all([
-        readReplaceable(this.#disk, this.path("index")),
-        readReplaceable(this.#disk, this.path("time")),
+        readReplaceable(this.#disk, this.path("index"), flow),
+        readReplaceable(this.#disk, this.path("time"), flow),
       ]),
     );
     const loaded = Indexes.decode({ index, time }, this.head.previousTerm, this.sizeBytes);
