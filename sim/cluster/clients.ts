@@ -71,8 +71,8 @@ export class ServerClients extends ReplicaClients<Host> {
         } else if (outcome.failed instanceof ProglogError) {
           const { code, details } = outcome.failed;
           // A record below the start of the log was deleted. An acknowledged record must not be
-          // above the end.
-          const isAbove = Number(details["next"] ?? 0) <= offset;
+          // above the end. If the record is deleted during the read, the error has only `lowest`.
+          const isAbove = Number(details["next"] ?? details["lowest"] ?? 0) <= offset;
           if (code === "OFFSET_OUT_OF_RANGE" && isAbove) {
             this.recorder.read(offset, undefined, invokedAt, true);
           }
