@@ -6,6 +6,7 @@ import { reconnectDelayMsMax } from "../../src/clients/node/limits.ts";
 import type { Client } from "../../src/clients/node/index.ts";
 import { clockEnvironment, setClock } from "./clocks.ts";
 import { Disks } from "./disks.ts";
+import { isKnownEnding } from "./known-endings.ts";
 import { Program } from "./program.ts";
 import type { Ending } from "./program.ts";
 import { makeWires } from "./wires.ts";
@@ -21,6 +22,8 @@ export interface Place {
   server: Program | undefined;
   /** It has not been upgraded yet. */
   isRelease: boolean;
+  /** A fault has flipped bits on its disk, and they may not be repaired yet. */
+  hasFlippedBits: boolean;
   /** The fault that has reserved the server. */
   holder: string | undefined;
   /** The ways in which the process may end now without being stopped by the test. */
@@ -112,7 +115,7 @@ export class Lab {
       const clockFile = join(options.folder, `clock-${at}`);
       setClock(clockFile, 0);
       const dataDir = join(disks.folders[at] ?? "", "data");
-      const place = { at, name: `server-${at}`, host, dataDir, clockFile };
+      const place = { at, name: `server-${at}`, host, dataDir, clockFile, hasFlippedBits: false };
       const isRelease = options.releaseMain !== undefined && at < options.replicas;
       return { ...place, isRelease, server: undefined, holder: undefined, mayEnd: [] };
     });
@@ -228,7 +231,9 @@ export class Lab {
     clearTimeout(force);
     // A process that has just started has no signal handlers yet.
     const isExpected = how === 0 || how === "SIGKILL" || how === "SIGTERM";
-    if (!isExpected) this.#surprise(place, server, how);
+    if (!isExpected && !isKnownEnding(place, how, server.lastWords())) {
+      this.#surprise(place, server, how);
+    }
     return how === 0;
   }
 
@@ -261,7 +266,9 @@ export class Lab {
   #ended(place: Place, server: Program, how: Ending): void {
     if (place.server !== server || this.#isClosing) return;
     place.server = undefined;
-    if (!place.mayEnd.includes(how)) this.#surprise(place, server, how);
+    if (place.mayEnd.includes(how)) return;
+    if (isKnownEnding(place, how, server.lastWords())) this.start(place.at);
+    else this.#surprise(place, server, how);
   }
 
   #surprise({ name }: Place, server: Program, how: Ending | undefined): void {

@@ -78,8 +78,11 @@ export async function run(options: RunOptions): Promise<Outcome> {
   try {
     return await Promise.race([storm(lab, parts, options), ended(options.signal)]);
   } finally {
-    for (const part of parts) await part.close?.();
-    await lab.close();
+    try {
+      for (const part of parts) await part.close?.();
+    } finally {
+      await lab.close();
+    }
   }
 }
 

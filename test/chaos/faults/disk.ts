@@ -15,6 +15,7 @@ import type { Random } from "../../../src/base/index.ts";
 import { lastFenceAt } from "../../../sim/replica/disk-log.ts";
 import { restartDamaged } from "../atlas.ts";
 import type { Atlas } from "../atlas.ts";
+import { IO_FAILED } from "../known-endings.ts";
 import type { Place } from "../lab.ts";
 import { deleteOldRecords } from "../load/operators.ts";
 import { commandExists } from "../../support/require.ts";
@@ -22,8 +23,6 @@ import type { Fault, Stage } from "./stage.ts";
 
 const STOP_PATIENCE_MS = 20_000;
 const CAUGHT_UP_PATIENCE_MS = 120_000;
-/** `EX_IOERR`: the exit code of a server whose disk failed. */
-const IO_FAILED = 74;
 
 const needsMount: NonNullable<Fault["missing"]> = ({ disks }) =>
   disks.canFill ? undefined : "the permission to mount";
@@ -42,10 +41,13 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     await stage.holding(kind, async (place) => {
       atlas.touch(place.at);
       touched = place;
+      place.hasFlippedBits = kind.startsWith("flip-");
       await work(place);
     });
     if (touched === undefined) return false;
-    await stage.until(() => atlas.isClear(), CAUGHT_UP_PATIENCE_MS);
+    if (await stage.until(() => atlas.isClear(), CAUGHT_UP_PATIENCE_MS)) {
+      touched.hasFlippedBits = false;
+    }
     return true;
   };
 
