@@ -9,9 +9,9 @@ import { BATCH_CRC_START, BATCH_MAGIC, crc32c, freeBuffer, heldEntries } from "#
 import { batchEndOffset, type Job } from "#base";
 import { memoryPlan } from "#memory";
 import { isDiskError } from "../disk/disk-errors.ts";
-import { clientFlow } from "../disk/flows.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { clientFlow } from "../segment/flows.ts";
 import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { BatchRun } from "./batch-run.ts";

@@ -4,9 +4,9 @@
  * scanning the entries in between and awaiting a promise per batch.
  */
 import { freeBuffer, heldEntries } from "#base";
-import { clientFlow } from "../disk/flows.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { clientFlow } from "../segment/flows.ts";
 import type { Segment } from "../segment/segment.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches } from "./found-batches.ts";

@@ -5,9 +5,9 @@
 import { batchEndOffset, handOver, hasErasedRecords } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { DiskFile } from "../disk/disk.ts";
-import { clientFlow } from "../disk/flows.ts";
 import { FENCE_BYTES } from "../format/entry.ts";
 import { type PartitionId, withoutTrailer } from "../format/topic-entry.ts";
+import { clientFlow } from "../segment/flows.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { Segment } from "../segment/segment.ts";
 import { isIntactRun, type Run, RunCursor, type SortedChunk } from "../sorted/chunk-format.ts";

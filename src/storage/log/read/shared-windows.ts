@@ -19,9 +19,9 @@
 import { firstIndexWhere, freeBuffer, heldEntries, Semaphore } from "#base";
 import { memoryPlan } from "#memory";
 import type { IoFlow } from "#threads";
-import { clientFlow } from "../disk/flows.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { clientFlow } from "../segment/flows.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
