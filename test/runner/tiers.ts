@@ -109,7 +109,9 @@ export const TIERS = {
     ],
     // The regular client of `memory` has one attempt, and loses its connection if the server gets too little CPU time.
     // `memory-tokens` must reach the connection limit before the login timeout closes its first connections.
-    alone: /\/(chaos|memory|memory-tokens)\./,
+    // V8 returns the memory of `many-queues` only while that process is quiet.
+    // In the two upgrades, a new leader of 0.9.0 must read the delayed jobs before the clients' calls time out.
+    alone: /\/(chaos|memory|memory-tokens|many-queues|upgrade-features|upgrade-tiered)\./,
     // Building the image can take ten minutes beside other tests.
     silentMsMax: 1_200_000,
     needsBuild: true,
