@@ -72,6 +72,8 @@ const LOG_FORMAT = ["--log-format", "json", "--gossip-key", GOSSIP_KEY] as const
 
 const SLOWNESS_MODULE = new URL("slowness.mjs", import.meta.url).href;
 const OPERATOR_TIMEOUT_MS = 5_000;
+/** Known endings are rare, so more of them in one run mean that a restart does not help. */
+const RESTARTS_MAX = 3;
 
 /**
  * The servers with their network and disks. It records what happens to them, and starts no faults
@@ -99,6 +101,7 @@ export class Lab {
   readonly #releaseMain: string | undefined;
   readonly #slownessFile: string;
   #isClosing = false;
+  #restarts = 0;
 
   private constructor(options: LabOptions, wires: Wires, disks: Disks) {
     this.replicas = options.replicas;
@@ -267,7 +270,8 @@ export class Lab {
     if (place.server !== server || this.#isClosing) return;
     place.server = undefined;
     if (place.mayEnd.includes(how)) return;
-    if (isKnownEnding(place, how, server.lastWords())) this.start(place.at);
+    const isKnown = isKnownEnding(place, how, server.lastWords());
+    if (isKnown && this.#restarts++ < RESTARTS_MAX) this.start(place.at);
     else this.#surprise(place, server, how);
   }
 
