@@ -153,7 +153,9 @@ test("a token function does not see the request that needs the token", async () 
   assert.equal(await tenant.run("request", () => source?.forCall().get()), "startup");
 });
 
-test("an embedded log's onFailure does not see the request whose append failed", async () => {
+test("an embedded log's onFailure does not see the request whose append failed", async (t) => {
+  // This is the last test. Before Node 24, an enabled storage slows down every promise of the later files.
+  t.after(() => tenant.disable());
   const disk = new FaultDisk({ random: seededRandom(1) });
   const witness = new Witness();
   const onFailure = (): void => witness.see("onFailure");

@@ -36,6 +36,8 @@ export function recordSpans(
     context.disable();
     trace.disable();
     propagation.disable();
+    // Before Node 24, each enabled storage slows down every promise of the later files in this process.
+    storage.disable();
   });
   return spans;
 }
