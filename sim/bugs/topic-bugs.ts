@@ -84,7 +84,7 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "erased-records-in-memory",
     file: "src/storage/log/topics/committed-topics.ts",
-    find: "    if (erasures.length > 0) this.#cache?.clear();\n",
+    find: "      this.#cache?.erase(change);\n",
     replace: "",
     why: "readers at the end of a topic still get erased records from memory",
   },

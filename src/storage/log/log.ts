@@ -112,7 +112,7 @@ export class Log implements AsyncDisposable {
     const committedState = new CommittedState({ ...state, appender, appended });
 
     // Background tasks.
-    const reader = new Reader(segments, tail);
+    const reader = new Reader(segments);
     this.#windows = new SharedWindows(segments, options);
     const finder = new BatchFinder(segments, this.#windows);
     const parts = { ...state, owners, appender, appended, reader, finder };

@@ -55,7 +55,11 @@ export class LogRecords implements PartitionReads {
    * damaged. Like every record read, it throws `ColdRead` if the records must first be downloaded from the archive.
    */
   async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
-    const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));
+    const read = async (): Promise<Uint8Array[]> =>
+      offset >= options.limitOffset
+        ? []
+        : (this.readCached(offset, options) ?? this.#reader.batches(offset, options));
+    const batches = await this.#retried(offset, read);
     const id = { ...DEFAULT_PARTITION, lowestOffset: this.lowestOffset };
     return withoutErased(id, batches, this.#committed.table.erasures);
   }

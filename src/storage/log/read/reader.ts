@@ -19,7 +19,6 @@ import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { type Cursor, cursorAfter } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
-import type { TailCache } from "./tail-cache.ts";
 
 export interface ReadBatchesOptions {
   /** The approximate size limit of the result. The first batch is returned even if it exceeds this limit. */
@@ -86,25 +85,19 @@ interface Search {
   readonly flow?: IoFlow;
 }
 
-/** Reads the log by offset, index or time. Stateless. */
+/** Reads the log by offset, index or time, as it is stored: without the tail cache or erasures. Stateless. */
 export class Reader {
   readonly #segments: SegmentList;
-  readonly #tail: TailCache;
   readonly #cold: ColdReads | undefined;
 
   /** Without `cold`, reads of cold segments throw `notLocal`. */
-  constructor(segments: SegmentList, tail: TailCache, cold?: ColdReads) {
+  constructor(segments: SegmentList, cold?: ColdReads) {
     this.#cold = cold;
     this.#segments = segments;
-    this.#tail = tail;
   }
 
   withCold(cold: ColdReads): Reader {
-    return new Reader(this.#segments, this.#tail, cold);
-  }
-
-  cached(offset: number, { maxBytes, limitOffset }: ReadBatchesOptions): Uint8Array[] | undefined {
-    return this.#tail.read(offset, limitOffset, maxBytes);
+    return new Reader(this.#segments, cold);
   }
 
   /**
@@ -114,8 +107,7 @@ export class Reader {
   async batches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     const { maxBytes, limitOffset } = options;
     if (offset >= limitOffset) return [];
-    const cached = this.cached(offset, options);
-    return cached ?? retryAfterEdits(() => this.#batches(offset, maxBytes, limitOffset));
+    return retryAfterEdits(() => this.#batches(offset, maxBytes, limitOffset));
   }
 
   async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {

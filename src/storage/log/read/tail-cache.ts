@@ -1,4 +1,5 @@
 import {
+  BATCH_OVERHEAD_BYTES,
   batchProducerId,
   DEFAULT_TOPIC_ID,
   Deque,
@@ -9,6 +10,7 @@ import {
   isTransactionalBatch,
 } from "#base";
 import type { Entry, Isolation } from "#base";
+import type { OffsetRange } from "../format/erased-batch.ts";
 import { DEFAULT_PARTITION, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
@@ -21,10 +23,12 @@ interface CachedBatch {
   /** The offset of its first record, and the one after its last. */
   readonly from: number;
   readonly to: number;
-  readonly batch: Uint8Array;
+  batch: Uint8Array;
   readonly partition: CachedPartition;
   /** The transaction that this batch belongs to, or undefined if the batch is not transactional. */
   readonly transaction: CachedTransaction | undefined;
+  /** Set by `erase`. The batch then keeps its header and its place in the eviction order, but is never returned. */
+  isHidden: boolean;
 }
 
 /**
@@ -65,7 +69,15 @@ export class TailCache {
     if (type === ENTRY_TYPE.records) {
       const to = from + recordCount;
       const partition = this.#default;
-      this.#add({ index, from, to, batch: payload, partition, transaction: undefined });
+      this.#add({
+        index,
+        from,
+        to,
+        batch: payload,
+        partition,
+        transaction: undefined,
+        isHidden: false,
+      });
     } else {
       for (const part of parts) {
         // Do not cache batches that compaction has written. One compaction could otherwise evict all the recent batches
@@ -75,7 +87,7 @@ export class TailCache {
         const { from, to } = offsetsOf(batch);
         const partition = this.#partitionFor(part);
         const transaction = transactionOf(batch, partition);
-        this.#add({ index, from, to, batch, partition, transaction });
+        this.#add({ index, from, to, batch, partition, transaction, isHidden: false });
       }
     }
   }
@@ -93,8 +105,25 @@ export class TailCache {
   }
 
   /**
+   * Hides the batches with records in the range and releases their content, because cached reads do not apply erasures.
+   * The other batches stay, so that the readers of other records need not wait for the disk.
+   */
+  erase(range: PartitionId & OffsetRange): void {
+    const cached = this.#partition(range)?.batches;
+    if (cached === undefined) return;
+    const endsLater = (at: number): boolean => (cached.at(at) as CachedBatch).to > range.from;
+    for (let at = firstIndexWhere(cached.length, endsLater); at < cached.length; at++) {
+      const each = cached.at(at) as CachedBatch;
+      if (each.from >= range.to) return;
+      this.#bytes -= each.batch.length - BATCH_OVERHEAD_BYTES;
+      each.batch = new Uint8Array(each.batch.subarray(0, BATCH_OVERHEAD_BYTES));
+      each.isHidden = true;
+    }
+  }
+
+  /**
    * Batches with records in `[offset, limitOffset)`, about `bytesMax` bytes but at least one;
-   * undefined if the first one is not in memory. Unless `isolation` is `uncommitted`, `limitOffset` must
+   * undefined if the first one is not in memory, or is hidden. Unless `isolation` is `uncommitted`, `limitOffset` must
    * not be above the stable offset.
    */
   read(
@@ -111,7 +140,8 @@ export class TailCache {
     let bytes = 0;
     let next = offset;
     for (; at < cached.length; at++) {
-      const { from, to, batch, transaction } = cached.at(at) as CachedBatch;
+      const { from, to, batch, transaction, isHidden } = cached.at(at) as CachedBatch;
+      if (isHidden) return batches.length > 0 ? batches : undefined;
       // The cached offsets can have gaps, because `#add` leaves out batches whose records were removed. Stop at a gap.
       if (from >= limitOffset || from > next) break;
       next = to;

@@ -210,8 +210,7 @@ class ErasedOriginals {
       for (const { batch, segment } of await this.#read(erasure, from, options)) {
         const offsets = offsetsOf(batch);
         const { to } = offsets;
-        // The tail cache can still return batches of a cold segment. Ignore them, because there is no local segment
-        // file to rewrite.
+        // A segment that has become cold since the read has no local file to rewrite.
         const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
         if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
           // This batch still contains erased data. The result has a single `isClean` flag, so it cannot mix batches

@@ -45,8 +45,10 @@ export function changesTopicTable(entry: Entry): boolean {
 
 /** A cache of batches, which must stay consistent with the committed state. */
 export interface BatchCache {
-  /** Called when records are erased, or when the table is replaced. */
+  /** Called when the table is replaced. */
   clear(): void;
+  /** Called when an erasure is applied. The cache must not return the records of the range afterwards. */
+  erase(range: KnownErasure): void;
   abort(range: AbortedRange): void;
 }
 
@@ -274,8 +276,8 @@ export class CommittedTopics {
   }
 
   /**
-   * Adds an entry's erasures to `changes`, combined into one range per partition. Adding them individually could exceed
-   * `recentChangesMax`, which would restart every read in progress.
+   * Passes an entry's erasures to `changes` and to the cache, as one enclosing range per partition. Adding them
+   * individually could exceed `recentChangesMax`, which would restart every read in progress.
    */
   #noteErasures({ payload, index }: Entry): void {
     const { erasures } = decodeRemovals(payload);
@@ -284,8 +286,10 @@ export class CommittedTopics {
       const added = { topicId, partition, from, to, index };
       changes.set(added, hullOf([changes.get(added) ?? added, added]));
     }
-    for (const change of changes) this.changes.add(change);
-    if (erasures.length > 0) this.#cache?.clear();
+    for (const change of changes) {
+      this.changes.add(change);
+      this.#cache?.erase(change);
+    }
   }
 
   /**

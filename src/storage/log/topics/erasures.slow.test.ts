@@ -165,6 +165,24 @@ for (const topic of ["default", "people"]) {
   });
 }
 
+test("after an erasure, the other recent records are still read from memory", async (t) => {
+  await using log = await openLog(makeFolder(t), { freeBytesMin: 0 });
+  for (const name of ["default", "people", "orders"]) {
+    for (const value of ["a", "b", "c"]) await log.topic(name).append([{ value: bytes(value) }]);
+  }
+  await log.topic("people").erase(1);
+  const options = { maxBytes: 1, limitOffset: 3 };
+  const cachedOffsets = (name: string) => {
+    const { records, topics } = log.storage;
+    const partition = topics.named(name)?.partitions[0];
+    const reads = partition === undefined ? records : records.partition(partition);
+    return [0, 1, 2].filter((offset) => reads.readCached(offset, options) !== undefined);
+  };
+  assert.deepEqual(cachedOffsets("people"), [0, 2]);
+  assert.deepEqual(cachedOffsets("orders"), [0, 1, 2]);
+  assert.deepEqual(cachedOffsets("default"), [0, 1, 2]);
+});
+
 test("the content of an erased record leaves the disk, also if its topic is deleted, or the first attempt fails", async (t) => {
   const directory = makeFolder(t);
   let failures = 0;

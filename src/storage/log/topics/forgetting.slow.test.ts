@@ -139,6 +139,30 @@ describe("a forgotten range", () => {
     assert.equal((await log.records.readBatches(1, { maxBytes: 1, limitOffset: 2 })).length, 1);
   });
 
+  test("of `default` is finished although the tail cache has deleted records of its span", async () => {
+    const { disk, log } = await newLog({ tailCacheBytesMax: 1e6 });
+    const rig = rigOf(log);
+    // Retention deletes the segments in which the span begins.
+    for (let n = 0; n < 40; n++) appendBatch(log, ["x".repeat(500)]);
+    const index = log.lastIndex;
+    for (const value of ["deleted", SECRET, "stays"]) {
+      addBallast(rig, 3);
+      appendBatch(log, [value]);
+    }
+    for (const from of [0, 41]) {
+      const range = { ...DEFAULT_PARTITION, from, to: from + 1 };
+      rig.put(ENTRY_TYPE.removal, encodeRemovals([], [range]));
+    }
+    const start = { ...log.control.logStart, index, offset: 42 };
+    rig.put(ENTRY_TYPE.logStart, encodeLogStart(start, log.control.featureLevel));
+    await rig.commit();
+    await log.retention.startAt(start);
+    assert.deepEqual(await forget(rig), [0, 41]);
+    await log.retention.reclaim.run();
+    assert.deepEqual(filesWithSecret(disk), []);
+    assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
+  });
+
   test("of a compacted topic waits for the next round, and leaves former copies", async () => {
     const { disk, log } = await newLog();
     const rig = new CopyRig(log);
