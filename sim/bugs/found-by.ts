@@ -308,7 +308,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "new-leader-forgets-running-ids": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 26, replicas: 3 },
   "earlier-job-holds-no-id": { rule: "J2", by: "sim", subject: "jobs", minutes: 0.5, seed: 13, replicas: 3 },
   "due-jobs-always-go-first": { rule: "J8", by: "sim", subject: "jobs", minutes: 0.5, seed: 10, replicas: 3 },
-  "bulk-cancel-skips-lanes": { rule: "J7", by: "sim", subject: "jobs", minutes: 0.5, seed: 11, replicas: 3 },
+  "bulk-cancel-skips-lanes": { rule: "J7", by: "sim", subject: "jobs", minutes: 0.5, seed: 20, replicas: 3 },
   "deposed-leader-invites-repeat": { rule: "J7", by: "sim", subject: "jobs", minutes: 0.5, seed: 58, replicas: 3 },
   "combined-lease-before-commit": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 3, replicas: 3 },
   "waiting-result-loses-outcome": { rule: "J10", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
