@@ -6,6 +6,7 @@ import { isDiskError } from "../disk/disk-errors.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { metadataFlow } from "../segment/flows.ts";
 import { isInternal, type KeptFile } from "../segment/kept-file.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
@@ -101,7 +102,7 @@ export class ColdReads {
   async keptWith({ kept }: Segment, id: PartitionId): Promise<KeptFile | undefined> {
     const partition = this.#deps.committed.table.partition(id);
     if (kept === undefined || partition === undefined || !isInternal(partition)) return undefined;
-    return (await kept.load()) && kept.has(id) ? kept : undefined;
+    return (await kept.load(metadataFlow(id))) && kept.has(id) ? kept : undefined;
   }
 
   /**

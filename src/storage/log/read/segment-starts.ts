@@ -1,33 +1,44 @@
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { RowHint } from "../segment/side-search.ts";
+import type { ReadBlock, RowHint } from "../segment/side-search.ts";
 import type { TopicRow } from "../topics/table-layout.ts";
 
 /**
- * The maximum number of cached values, which take about 2 MB. A binary search over 65,536 segments takes 16 steps, so
+ * The maximum number of cached rows, which take about 2 MB. A binary search over 65,536 segments takes 16 steps, so
  * this is enough for 1,024 partitions that are read concurrently in a log of that size.
  */
 const ROWS_MAX = 16_384;
+/** The maximum number of cached blocks, which also take about 2 MB. */
+const BLOCKS_MAX = 512;
 
 /**
  * Caches each partition's offsets at the start of each segment (`Segment.rowBefore`), which never change. Consecutive
  * reads of a partition repeat the same binary search over the segments. Without the cache, each step of that search
- * would cost two disk calls.
+ * would cost up to three disk calls.
+ *
+ * The searches also share the blocks that they read from `.side` files, each of which has the rows of many partitions.
+ * That matters most on a new leader, where all readers search at once, and calls wait until the groups are loaded.
  */
 export class SegmentStarts {
-  #rows = new WeakMap<Segment, Map<string, TopicRow>>();
-  #count = 0;
+  readonly #rows = new SegmentCache<string, TopicRow>(ROWS_MAX);
+  readonly #blocks = new SegmentCache<number, Promise<Uint8Array>>(BLOCKS_MAX);
 
   async of(segment: Segment, id: PartitionId, hint: RowHint): Promise<TopicRow | undefined> {
     const key = `${id.topicId} ${id.partition}`;
-    const known = this.#rows.get(segment)?.get(key);
-    if (known !== undefined) return known;
-    const row = await segment.rowBefore(id, hint);
-    if (row === undefined) return undefined;
-    if (this.#count >= ROWS_MAX) this.clear();
-    this.#count += 1;
-    this.#rows.set(segment, (this.#rows.get(segment) ?? new Map<string, TopicRow>()).set(key, row));
-    return row;
+    let row = this.#rows.get(segment, key);
+    if (row !== undefined) return row;
+    const blocks = this.#blocks;
+    const withCache =
+      (read: ReadBlock): ReadBlock =>
+      (position, length) =>
+        blocks.get(segment, position) ?? blocks.set(segment, position, read(position, length));
+    try {
+      row = await segment.rowBefore(id, hint, withCache);
+      return row && this.#rows.set(segment, key, row);
+    } finally {
+      // A block may be unreadable or damaged. The next search must see whether that has been repaired.
+      if (row === undefined) blocks.forget(segment);
+    }
   }
 
   /**
@@ -35,7 +46,39 @@ export class SegmentStarts {
    * side file may since have been repaired.
    */
   clear(): void {
-    this.#rows = new WeakMap();
+    this.#rows.clear();
+    this.#blocks.clear();
+  }
+}
+
+/** Values by segment and key. The cache empties itself after `countMax` additions, and keeps no segment in memory. */
+class SegmentCache<Key, Value> {
+  readonly #countMax: number;
+  #values = new WeakMap<Segment, Map<Key, Value>>();
+  #count = 0;
+
+  constructor(countMax: number) {
+    this.#countMax = countMax;
+  }
+
+  get(segment: Segment, key: Key): Value | undefined {
+    return this.#values.get(segment)?.get(key);
+  }
+
+  set(segment: Segment, key: Key, value: Value): Value {
+    if (this.#count >= this.#countMax) this.clear();
+    this.#count += 1;
+    const values = this.#values.get(segment) ?? new Map<Key, Value>();
+    this.#values.set(segment, values.set(key, value));
+    return value;
+  }
+
+  forget(segment: Segment): void {
+    this.#values.delete(segment);
+  }
+
+  clear(): void {
+    this.#values = new WeakMap();
     this.#count = 0;
   }
 }

@@ -8,7 +8,7 @@
  */
 import { concatBytes, getU64, isInternalTopic, putU64 } from "#base";
 import type { Entry } from "#base";
-import { BACKGROUND_FLOW } from "#threads";
+import { BACKGROUND_FLOW, type IoFlow } from "#threads";
 import { ignoreMissing, isDiskError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
@@ -75,9 +75,9 @@ export class KeptFile {
   }
 
   /** Checks and indexes the file once. Resolves with false if it is missing or damaged. */
-  async load(): Promise<boolean> {
+  async load(flow?: IoFlow): Promise<boolean> {
     if (this.#isChecked) return true;
-    return (this.#loading ??= this.#load().finally(() => (this.#loading = undefined)));
+    return (this.#loading ??= this.#load(flow).finally(() => (this.#loading = undefined)));
   }
 
   /** Makes the next `load` verify the file again. Call this if a read did not find an expected batch. */
@@ -107,8 +107,8 @@ export class KeptFile {
     return Promise.resolve(this.#content?.index.rowsFrom(id, offset, count) ?? []);
   }
 
-  withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
-    return this.#files.use(this.#path, work).catch((error: unknown) => {
+  withFile<T>(work: (file: DiskFile) => Promise<T>, flow?: IoFlow): Promise<T> {
+    return this.#files.use(this.#path, work, flow).catch((error: unknown) => {
       this.checkAgain();
       throw error;
     });
@@ -126,8 +126,8 @@ export class KeptFile {
     return content === undefined ? [] : entries;
   }
 
-  async #load(): Promise<boolean> {
-    const content = await this.withFile(readContent).catch((error: unknown) => {
+  async #load(flow: IoFlow | undefined): Promise<boolean> {
+    const content = await this.withFile(readContent, flow).catch((error: unknown) => {
       if (!isDiskError(error)) throw error;
       return undefined;
     });

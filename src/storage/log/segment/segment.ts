@@ -34,7 +34,7 @@ import {
 } from "./segment-files.ts";
 import type { SegmentExtension } from "./segment-files.ts";
 import { findTopicRow, TopicRows } from "./side-search.ts";
-import type { RowHint } from "./side-search.ts";
+import type { ReadBlock, RowHint } from "./side-search.ts";
 
 /** Describes the file that replaces a segment's `.log` file. */
 export interface NewFile {
@@ -611,17 +611,20 @@ export class Segment {
   /**
    * Reads a partition's next offset and byte count as of the start of this segment. Returns undefined if the topic did
    * not exist then, or if the `.side` file is unreadable. No checksum of these values is verified, so they may be
-   * corrupt, and callers must confirm anything that they derive from them.
+   * corrupt, and callers must confirm anything that they derive from them. `withCache` wraps the reads of the file.
    */
-  async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
+  async rowBefore(
+    id: PartitionId,
+    hint: RowHint = {},
+    withCache: (read: ReadBlock) => ReadBlock = (read) => read,
+  ): Promise<TopicRow | undefined> {
+    const read: ReadBlock = async (position, length) => {
+      const bytes = new Uint8Array(length);
+      const fill = (file: DiskFile): Promise<number> => file.read(bytes, position);
+      return bytes.subarray(0, await this.#files.use(this.path("side"), fill, metadataFlow(id)));
+    };
     try {
-      return await this.#unlessRemoved(() =>
-        this.#files.use(
-          this.path("side"),
-          (file) => findTopicRow(file, id, hint),
-          metadataFlow(id),
-        ),
-      );
+      return await this.#unlessRemoved(() => findTopicRow(withCache(read), id, hint));
     } catch (error) {
       if (isIoError(error) || isMissingFile(error)) return undefined;
       throw error;

@@ -1,5 +1,4 @@
 import { firstIndexWhere, getU32, getU64 } from "#base";
-import type { DiskFile } from "../disk/disk.ts";
 import { decodeSideHead, SIDE_HEAD_BYTES } from "../format/side-file.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -22,12 +21,15 @@ const CONFIGURATION_BYTES_AT = 92;
 const NOT_YET: TopicRow = { nextOffset: 0, appendedBytes: 0 };
 
 /**
- * The row number at which to start searching a topic table. Each search sets it to the row that it finds. A partition
- * has nearly the same row number in every `.side` file, so searching another file usually reads only one block of rows.
+ * The block of rows at which to start searching a topic table. Each search sets it to the block of the row that it finds.
+ * A partition has nearly the same row number in every `.side` file, so searching another file usually reads only that block.
  */
 export interface RowHint {
-  row?: number;
+  block?: number;
 }
+
+/** Reads a block of a `.side` file. All searches of a file use the same blocks, so a cache can identify them by position. */
+export type ReadBlock = (position: number, length: number) => Promise<Uint8Array>;
 
 /**
  * Looks up a partition in the topic table of a `.side` file, without reading the whole file. Returns undefined if the
@@ -35,62 +37,57 @@ export interface RowHint {
  * be corrupt, and callers must verify anything that they derive from it.
  */
 export async function findTopicRow(
-  file: DiskFile,
+  read: ReadBlock,
   id: PartitionId,
   hint: RowHint,
 ): Promise<TopicRow | undefined> {
-  const found = await findRow(file, id, hint);
+  const found = await findRow(read, id, hint);
   if (found !== undefined || id.partition === 0) return found;
-  return (await findRow(file, { topicId: id.topicId, partition: 0 }, hint)) && NOT_YET;
+  return (await findRow(read, { topicId: id.topicId, partition: 0 }, hint)) && NOT_YET;
 }
 
 async function findRow(
-  file: DiskFile,
+  read: ReadBlock,
   id: PartitionId,
   hint: RowHint,
 ): Promise<TopicRow | undefined> {
-  const head = await readAt(file, 0, BLOCK_BYTES);
+  const head = await read(0, BLOCK_BYTES);
   if (decodeSideHead(head.subarray(0, SIDE_HEAD_BYTES)) === undefined) return undefined;
+  // The first block has the whole table, unless there are more than about 70 partitions.
+  const bytesAt = async (position: number, length: number): Promise<Uint8Array> =>
+    position + length <= head.length
+      ? head.subarray(position, position + length)
+      : read(position, length);
   const stateAt = SIDE_HEAD_BYTES + getU32(head, CONFIGURATION_BYTES_AT);
   const rowsAt = stateAt + STATE_HEAD_BYTES + TOPIC_ROWS.headBytes;
-  const state =
-    rowsAt <= BLOCK_BYTES
-      ? head.subarray(stateAt, rowsAt)
-      : await readAt(file, stateAt, rowsAt - stateAt);
+  const state = await bytesAt(stateAt, rowsAt - stateAt);
   if (!hasTopics(state)) return undefined;
   const { rowBytes } = TOPIC_ROWS;
   const blockRows = Math.floor(BLOCK_BYTES / rowBytes);
+  const rows = topicRowCount(state.subarray(STATE_HEAD_BYTES));
   let low = 0;
-  let high = topicRowCount(state.subarray(STATE_HEAD_BYTES));
-  for (let middle = hint.row ?? high >>> 1; low < high; middle = (low + high) >>> 1) {
-    const from = Math.max(low, Math.min(high, middle + (blockRows >>> 1)) - blockRows);
-    const block = await readAt(
-      file,
-      rowsAt + from * rowBytes,
-      Math.min(blockRows, high - from) * rowBytes,
-    );
+  let high = Math.ceil(rows / blockRows);
+  const first = Math.min(hint.block ?? high >>> 1, high - 1);
+  for (let middle = first; low < high; middle = (low + high) >>> 1) {
+    const from = middle * blockRows;
+    const length = Math.min(blockRows, rows - from) * rowBytes;
+    const block = await bytesAt(rowsAt + from * rowBytes, length);
     const count = Math.floor(block.length / rowBytes);
     if (count === 0) return undefined;
     if (comparePartitions(readTopicRow(block, 0), id) > 0) {
-      high = from;
+      high = middle;
     } else if (comparePartitions(readTopicRow(block, (count - 1) * rowBytes), id) < 0) {
-      low = from + count;
+      low = middle + 1;
     } else {
+      hint.block = middle;
       for (let row = 0; row < count; row++) {
         const found = readTopicRow(block, row * rowBytes);
-        if (comparePartitions(found, id) !== 0) continue;
-        hint.row = from + row;
-        return found;
+        if (comparePartitions(found, id) === 0) return found;
       }
       return undefined;
     }
   }
   return undefined;
-}
-
-async function readAt(file: DiskFile, position: number, length: number): Promise<Uint8Array> {
-  const bytes = new Uint8Array(length);
-  return bytes.subarray(0, await file.read(bytes, position));
 }
 
 /** Random access to the rows of an encoded topic table, without decoding the whole table. */

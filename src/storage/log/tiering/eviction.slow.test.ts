@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { DIRECTORY, prepare } from "../../../../test/log/workload.ts";
 import { ENTRY_TYPE, GROUPS_TOPIC, seededRandom } from "#base";
+import { FilePool } from "../disk/file-pool.ts";
 import { spareSpaceDisk } from "../free-space.ts";
 import {
   archived,
@@ -77,6 +78,18 @@ test("a start makes as many disk calls with a long cold history as with a short 
     calls.push(disk.callCount - before);
   }
   assert.ok((calls[1] as number) <= (calls[0] as number) + 8, String(calls));
+});
+
+test("reads of a .kept file wait in the I/O queues of their topic", async (t) => {
+  const { disk, log, source } = await evicted();
+  await log.close();
+  await using again = await open(disk, source);
+  const use = t.mock.method(FilePool.prototype, "use");
+  await valuesOf(again, GROUPS_TOPIC);
+  const calls = use.mock.calls.filter(({ arguments: [path] }) => path.endsWith(".kept"));
+  const flows = new Set(calls.map(({ arguments: [, , flow] }) => `${flow?.kind} ${flow?.name}`));
+  const id = again.topics.named(GROUPS_TOPIC)?.id;
+  assert.deepEqual(flows, new Set([`metadata ${id}`, `lookup ${id}`]));
 });
 
 test("damage to the list, an index or a .kept file loses nothing", async () => {
