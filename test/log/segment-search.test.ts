@@ -1,11 +1,16 @@
 /** The search for the segment that has an offset, which reads the topic tables of `.side` files. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { offsetsOf } from "../../src/storage/log/index.ts";
 import { SegmentStarts } from "../../src/storage/log/read/segment-starts.ts";
+import {
+  SegmentChanged,
+  type SwapProgress,
+} from "../../src/storage/log/segment/segment-changed.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
 import type { Partition } from "../../src/storage/log/topics/topic-table.ts";
 import { ManualClock } from "./manual-clock.ts";
@@ -27,6 +32,7 @@ async function reopened(partitions: number, written: number) {
   {
     await using log = await openLog("/data", options);
     await log.createTopic("wide", { partitions });
+    await log.createTopic("other");
     for (let round = 0; round < ROUNDS; round++) {
       for (let partition = 0; partition < written; partition++) {
         await log.topic("wide", { partition }).append([{ value: new Uint8Array(1) }]);
@@ -43,18 +49,19 @@ async function reopened(partitions: number, written: number) {
     );
     return (await records.readBatches(offset, { maxBytes: 1, limitOffset: ROUNDS })).map(offsetsOf);
   };
-  return { disk, log, idOf, offsetsAt };
+  const other = { topicId: log.storage.topics.named("other")?.id as number, partition: 0 };
+  return { disk, log, idOf, other, offsetsAt };
 }
 
 /** A segment in the middle of such a log. */
 async function segmentOf(t: TestContext, partitions: number) {
-  const { disk, log, idOf, offsetsAt } = await reopened(partitions, 3);
+  const { disk, log, idOf, other, offsetsAt } = await reopened(partitions, 3);
   t.after(() => log.close());
   const rowBefore = t.mock.method(Segment.prototype, "rowBefore");
   await offsetsAt(0, 7);
   const segment = rowBefore.mock.calls[0]?.this as Segment;
   rowBefore.mock.restore();
-  return { disk, idOf, segment };
+  return { disk, idOf, other, segment };
 }
 
 function sideReadsOf(disk: FaultDisk): string[] {
@@ -73,6 +80,34 @@ test("concurrent searches for different partitions read each `.side` file once",
   assert.deepEqual(found, Array(20).fill([{ from: 7, to: 8 }]));
   assert.ok(reads.length > 2);
   assert.deepEqual(reads, [...new Set(reads)]);
+});
+
+test("a search uses the blocks of another topic, but does not wait for its reads", async (t) => {
+  const { disk, idOf, other, segment } = await segmentOf(t, 3);
+  const starts = new SegmentStarts();
+  const hold = disk.hold({ kind: "read", path: ".side" });
+  const held = starts.of(segment, idOf(0), {});
+  await hold.arrived;
+  const finding = starts.of(segment, other, {});
+  assert.equal((await Promise.race([finding, nextTurn()]))?.nextOffset, 0);
+  const reads = sideReadsOf(disk);
+  assert.ok(await Promise.race([starts.of(segment, idOf(1), {}), nextTurn()]));
+  assert.deepEqual(reads, []);
+  hold.release();
+  await held;
+});
+
+test("a search does not reopen the file of a segment that is removed meanwhile", async (t) => {
+  const { disk, idOf, segment } = await segmentOf(t, 400);
+  const hold = disk.hold({ kind: "read", path: ".side" });
+  const search = segment.rowBefore(idOf(399));
+  await hold.arrived;
+  await segment.beginSwap({ phase: "steps" } as SwapProgress, true);
+  const kinds: string[] = [];
+  disk.onCall = ({ kind }) => void kinds.push(kind);
+  hold.release();
+  await assert.rejects(search, SegmentChanged);
+  assert.deepEqual(kinds, ["close"]);
 });
 
 test("a search of a large table finds every partition, whatever its hint", async (t) => {
@@ -120,14 +155,14 @@ test("`clear` also discards the blocks", async (t) => {
 
 test("the blocks of at most 512 segments stay in memory", async (t) => {
   const { disk, idOf, segment } = await segmentOf(t, 3);
-  const other = () => ({ rowBefore: segment.rowBefore.bind(segment) }) as Segment;
+  const another = () => ({ rowBefore: segment.rowBefore.bind(segment) }) as Segment;
   const starts = new SegmentStarts();
   await starts.of(segment, idOf(0), {});
-  for (let count = 1; count < 512; count++) await starts.of(other(), idOf(0), {});
+  for (let count = 1; count < 512; count++) await starts.of(another(), idOf(0), {});
   const reads = sideReadsOf(disk);
   await starts.of(segment, idOf(1), {});
   assert.equal(reads.length, 0);
-  await starts.of(other(), idOf(0), {});
+  await starts.of(another(), idOf(0), {});
   await starts.of(segment, idOf(2), {});
   assert.equal(reads.length, 2);
 });

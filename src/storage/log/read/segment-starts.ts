@@ -8,37 +8,46 @@ import type { TopicRow } from "../topics/table-layout.ts";
  * this is enough for 1,024 partitions that are read concurrently in a log of that size.
  */
 const ROWS_MAX = 16_384;
-/** The maximum number of cached blocks, which also take about 2 MB. */
-const BLOCKS_MAX = 512;
+/** Each block is cached under two keys, so this allows 512 blocks, which also take about 2 MB. */
+const BLOCK_KEYS_MAX = 1_024;
+
+type Block = Uint8Array | Promise<Uint8Array>;
 
 /**
  * Caches each partition's offsets at the start of each segment (`Segment.rowBefore`), which never change. Consecutive
  * reads of a partition repeat the same binary search over the segments. Without the cache, each step of that search
- * would cost up to three disk calls.
+ * would cost several disk calls.
  *
  * The searches also share the blocks that they read from `.side` files, each of which has the rows of many partitions.
- * That matters most on a new leader, where all readers search at once, and calls wait until the groups are loaded.
+ * That matters most on a new leader: all readers search at once, and consumers wait until their groups are loaded.
  */
 export class SegmentStarts {
   readonly #rows = new SegmentCache<string, TopicRow>(ROWS_MAX);
-  readonly #blocks = new SegmentCache<number, Promise<Uint8Array>>(BLOCKS_MAX);
+  readonly #blocks = new SegmentCache<string, Block>(BLOCK_KEYS_MAX);
 
   async of(segment: Segment, id: PartitionId, hint: RowHint): Promise<TopicRow | undefined> {
     const key = `${id.topicId} ${id.partition}`;
     let row = this.#rows.get(segment, key);
     if (row !== undefined) return row;
-    const blocks = this.#blocks;
-    const withCache =
-      (read: ReadBlock): ReadBlock =>
-      (position, length) =>
-        blocks.get(segment, position) ?? blocks.set(segment, position, read(position, length));
     try {
-      row = await segment.rowBefore(id, hint, withCache);
+      row = await segment.rowBefore(id, hint, (read) => this.#withCache(segment, id, read));
       return row && this.#rows.set(segment, key, row);
     } finally {
-      // A block may be unreadable or damaged. The next search must see whether that has been repaired.
-      if (row === undefined) blocks.forget(segment);
+      // Unless the topic is deleted, a block is unreadable or damaged. The next search must see whether it is repaired.
+      if (row === undefined) this.#blocks.forget(segment);
     }
+  }
+
+  /** A pending read is shared only within its topic, because it may wait behind many other calls in that topic's flow. */
+  #withCache(segment: Segment, { topicId }: PartitionId, read: ReadBlock): ReadBlock {
+    const blocks = this.#blocks;
+    return async (position, length) => {
+      const sharedKey = `${position}`;
+      const ownKey = `${position} ${topicId}`;
+      const share = (bytes: Uint8Array): Block => blocks.set(segment, sharedKey, bytes);
+      const known = blocks.get(segment, sharedKey) ?? blocks.get(segment, ownKey);
+      return known ?? blocks.set(segment, ownKey, read(position, length).then(share));
+    };
   }
 
   /**

@@ -619,6 +619,8 @@ export class Segment {
     withCache: (read: ReadBlock) => ReadBlock = (read) => read,
   ): Promise<TopicRow | undefined> {
     const read: ReadBlock = async (position, length) => {
+      // Otherwise the pool could keep the removed file open, and serve it to a new segment with the same name.
+      this.throwIfRemoved();
       const bytes = new Uint8Array(length);
       const fill = (file: DiskFile): Promise<number> => file.read(bytes, position);
       return bytes.subarray(0, await this.#files.use(this.path("side"), fill, metadataFlow(id)));
