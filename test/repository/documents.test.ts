@@ -140,7 +140,7 @@ describe("documents", () => {
     for (const [, layer = "", cell = ""] of page.matchAll(/^\| `([\w/-]+)` .*\|([^|\n]*)\|$/gm)) {
       if (!Object.hasOwn(LAYERS, layer)) continue;
       const named = [...cell.matchAll(/`([\w/-]+)`/g)].map((match) => match[1] ?? "");
-      listed.set(layer, cell.includes("all above") ? [...listed.keys()] : named);
+      listed.set(layer, cell.includes("all in the preceding rows") ? [...listed.keys()] : named);
     }
     const sorted = (layers: Iterable<readonly [string, readonly string[]]>): unknown =>
       Object.fromEntries([...layers].map(([layer, others]) => [layer, [...others].sort()]));
