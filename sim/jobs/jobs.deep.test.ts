@@ -84,8 +84,8 @@ const TARGET_STATES = [
 const NEED_ROOM = ["append", "delay", "storeCopy", "storeOutcome", "divertEarly"];
 /** Only schedules and the migration need these, and the storms have neither. */
 const UNREACHED = ["appendForTenant", "endUndated"];
-/** Fewer than one storm in 50 reaches `copy.skipped`, so such a seed comes first. */
-const SEEDS = [51, ...Array.from({ length: 38 }, (_, at) => 3 + at)];
+/** Few storms reach `copy.skipped` (about one in 50) or `onFullDisk.end.discarded`, so such seeds come first. */
+const SEEDS = [91, 52, ...Array.from({ length: 38 }, (_, at) => 3 + at)];
 
 test("the storms of jobs reach every rare state, and every transition with and without room on the disk", async (t) => {
   const source = readFileSync(TRANSITIONS_FILE, "utf8");
