@@ -57,6 +57,11 @@ export class Server implements Companion {
     const topics = new ClusterLog(replica, {
       ask: () => Promise.reject(replica.appends.notLeader()),
       gate: { enter: () => undefined, leave: () => undefined },
+      // As in `ClusterReadiness`: a damaged entry may have switched to a compacted copy, or erased a record.
+      readRejection: () =>
+        replica.repair.lacksTopics
+          ? new ProglogError("UNAVAILABLE", "the server is repairing damaged entries")
+          : undefined,
       clock,
       random,
       schedule,
