@@ -22,8 +22,8 @@ type Block = Uint8Array | Promise<Uint8Array>;
  * That matters most on a new leader: all readers search at once, and consumers wait until their groups are loaded.
  */
 export class SegmentStarts {
-  readonly #rows = new SegmentCache<string, TopicRow>(ROWS_MAX);
-  readonly #blocks = new SegmentCache<string, Block>(BLOCK_KEYS_MAX);
+  readonly #rows = new SegmentCache<TopicRow>(ROWS_MAX);
+  readonly #blocks = new SegmentCache<Block>(BLOCK_KEYS_MAX);
 
   async of(segment: Segment, id: PartitionId, hint: RowHint): Promise<TopicRow | undefined> {
     const key = `${id.topicId} ${id.partition}`;
@@ -61,23 +61,23 @@ export class SegmentStarts {
 }
 
 /** Values by segment and key. The cache empties itself after `countMax` additions, and keeps no segment in memory. */
-class SegmentCache<Key, Value> {
+class SegmentCache<Value> {
   readonly #countMax: number;
-  #values = new WeakMap<Segment, Map<Key, Value>>();
+  #values = new WeakMap<Segment, Map<string, Value>>();
   #count = 0;
 
   constructor(countMax: number) {
     this.#countMax = countMax;
   }
 
-  get(segment: Segment, key: Key): Value | undefined {
+  get(segment: Segment, key: string): Value | undefined {
     return this.#values.get(segment)?.get(key);
   }
 
-  set(segment: Segment, key: Key, value: Value): Value {
+  set(segment: Segment, key: string, value: Value): Value {
     if (this.#count >= this.#countMax) this.clear();
     this.#count += 1;
-    const values = this.#values.get(segment) ?? new Map<Key, Value>();
+    const values = this.#values.get(segment) ?? new Map<string, Value>();
     this.#values.set(segment, values.set(key, value));
     return value;
   }
